@@ -1,5 +1,5 @@
-//! A follower that falls behind the log's end while it runs and holds its keys: it is sent a snapshot,
-//! and what its edge keeps in memory is made anew from that.
+//! Snapshot catch-up of a running, unsealed follower. After it installs a snapshot, it must rebuild its
+//! in-memory indexes.
 
 use conclave_client::Client;
 use conclave_testkit::{PATIENCE, TestCluster, eventually};
@@ -17,7 +17,7 @@ async fn a_follower_that_was_sent_a_snapshot_lists_what_was_put_meanwhile() {
     let behind = (leader + 1) % 3;
     let client = cluster.client_of(leader);
     client.put("before", b"value").await.expect("put");
-    // Its index of names is there, made with the keys that it goes on to use.
+    // Make the follower build its name index now. Its keys do not change afterwards.
     assert_eq!(listed(&cluster.client_of(behind)).await, ["before"]);
 
     cluster.network().cut_off(&[behind]);
@@ -56,7 +56,7 @@ async fn a_follower_that_was_sent_a_snapshot_lists_what_was_put_meanwhile() {
     assert_eq!(listed(&cluster.client_of(behind)).await, expected);
 }
 
-/// The names that it lists, once it does.
+/// Waits until listing succeeds, and returns the names.
 async fn listed(client: &Client) -> Vec<String> {
     let infos = eventually("it lists", PATIENCE, async || {
         client.list().await.map_err(|error| error.to_string())
@@ -65,7 +65,7 @@ async fn listed(client: &Client) -> Vec<String> {
     infos.into_iter().map(|info| info.name).collect()
 }
 
-/// Snapshots that a node installed.
+/// The number of snapshots that a node has installed.
 async fn installed(cluster: &TestCluster, node: usize) -> f64 {
     let url = format!("http://127.0.0.1:{}/metrics", cluster.node(node).ports.metrics);
     let scraped = cluster.http(None).get(url).send().await.expect("scraped");

@@ -1,13 +1,13 @@
-//! Wrong wall clocks. A leader whose clock contradicts the majority hands over and does not lead;
-//! where no majority agrees, the leader goes on from the state's time. Either way writes go on, and
-//! the state's time, by which everything expires, does not run ahead.
+//! Wall clock skew. A leader whose clock disagrees with the majority transfers leadership and is not elected
+//! again. If no majority agrees, the leader continues from the state machine's time. In both cases writes
+//! continue, and the state machine's time, which drives all expiry, does not run ahead.
 
 use conclave_proto::messages::HealthState;
 use conclave_testkit::{PATIENCE, TestCluster, eventually};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 const HOUR_MS: i64 = 3_600_000;
-/// The state's time may be so far from this machine's.
+/// The largest allowed difference between the state machine's time and this host's.
 const TOLERANCE_MS: u64 = 10_000;
 
 #[tokio::test]
@@ -37,18 +37,18 @@ async fn two_nodes_clocks_an_hour_apart() {
             .await
             .expect("writes go on");
     }
-    // Also those that the node with the wrong clock proposes.
+    // Writes through the node with the wrong clock succeed too.
     let through = cluster.client_of(bad);
     through.put("app/other", b"through it").await.expect("it serves");
     assert_time_is_right(&cluster).await;
 
-    // It does not lead, whatever happens, while its clock is wrong.
+    // The node is never elected while its clock is wrong.
     let leader = cluster.leader().await;
     assert_ne!(leader, bad);
     let health = cluster.client_of(bad).health().await.expect("its health");
     assert_eq!(health.state, HealthState::Clock);
 
-    // Mended, it may lead again.
+    // Once its clock is corrected, it may lead again.
     cluster.set_clock_offset_ms(bad, 0);
     eventually("its clock is right again", PATIENCE, async || {
         let status = cluster.status(bad).await.ok_or("it does not answer")?;
@@ -75,7 +75,8 @@ async fn a_wrong_clock_never_leads_also_after_the_leader_died() {
         }
     })
     .await;
-    // Now two nodes remain, an hour apart: no majority agrees. One leads on from the state's time.
+    // The two remaining clocks are an hour apart, so no majority agrees. The leader continues from the state
+    // machine's time.
     cluster.kill(leader).await;
     for number in 0..20_u32 {
         let value = format!("value {number}");
@@ -107,7 +108,7 @@ async fn no_two_clocks_agree() {
     assert_eq!(client.put("app/key", b"before").await, Ok(1));
     cluster.set_clock_offset_ms(1, HOUR_MS);
     cluster.set_clock_offset_ms(2, 2 * HOUR_MS);
-    // Also new leaders, with no clock to anchor to, go on.
+    // New leaders also make progress without an agreed clock.
     for _ in 0..2 {
         let leader = cluster.leader().await;
         cluster.kill(leader).await;
@@ -125,7 +126,7 @@ async fn no_two_clocks_agree() {
     cluster.assert_digests_agree().await;
 }
 
-/// Nothing expires early while the state's time is not ahead of the true time.
+/// Asserts that the state machine's time is not ahead of real time, so that nothing expires early.
 async fn assert_time_is_right(cluster: &TestCluster) {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).expect("after 1970");
     let now_ms = u64::try_from(now.as_millis()).expect("before the year 500,000,000");

@@ -1,5 +1,5 @@
-//! Damaged files. Damage that would take acknowledged writes away is refused or detected, with the
-//! file's name; one changed byte in a row that nobody reads is found by `conclave cluster verify`.
+//! Corrupt files. A node detects corruption that would lose acknowledged writes, and names the file.
+//! `conclave cluster verify` finds a single changed byte in a row that is never read.
 
 use conclave_fault_layer::{copy_directory, files_below};
 use conclave_testkit::{PATIENCE, PROGRAM, TestCluster, eventually, load::Load};
@@ -11,7 +11,7 @@ use std::{
     process::Command,
 };
 
-/// A snapshot is taken after so many bytes of log, so that there are table files and snapshots.
+/// A low snapshot threshold, so that the nodes have table files and snapshots.
 const SNAPSHOT_LOG_BYTES: &str = "1048576";
 
 #[tokio::test]
@@ -23,7 +23,7 @@ async fn damaged_files_are_refused_or_detected_by_name() {
     let leader = cluster.leader().await;
     let node = (leader + 1) % 3;
     let data_dir = cluster.node(node).data_dir.clone();
-    // In order, so that no table is half written: nobody would miss that one.
+    // Stop cleanly. A kill could leave a half-written table file, whose corruption would not matter.
     cluster.stop(node).await;
     let whole = cluster.path().join("whole");
     copy_directory(&data_dir, &whole);
@@ -72,7 +72,7 @@ async fn damaged_files_are_refused_or_detected_by_name() {
         assert!(!ended.success(), "{what}: the node ended as if nothing was wrong");
         let said = log_of(&cluster, node).split_off(before);
         let name = file.file_name().and_then(|name| name.to_str()).expect("a name");
-        // What is gone may be told by where it should be.
+        // For a missing file, the error may name the directory instead.
         let lost = matches!(damage, Damage::Remove) && said.contains(&*data_dir.to_string_lossy());
         assert!(said.contains(name) || lost, "{what}: {name} is not named: {said}");
         eprintln!("{what}: refused, naming {name}");
@@ -80,8 +80,8 @@ async fn damaged_files_are_refused_or_detected_by_name() {
         copy_directory(&whole, &data_dir);
     }
 
-    // A log whose last write is not whole has a torn tail, and is said to have one. Here the state still has what the log
-    // lost; a disk that really forgot is yesterday's disk.
+    // An incomplete last write is reported as a torn tail. Here the state machine still has the lost entry.
+    // `disks.rs` covers a disk that really lost acknowledged data.
     let segments = files_below(&data_dir.join("log")).expect("the log's files");
     let is_segment = |file: &PathBuf| file.extension().is_some_and(|ending| ending == "segment");
     let file = segments
@@ -102,7 +102,7 @@ async fn damaged_files_are_refused_or_detected_by_name() {
         .any(|line| line.contains(name) && line.contains("torn tail"));
     assert!(found, "nothing is said of the cut {name}");
 
-    // Nobody was harmed.
+    // No acknowledged write was lost.
     ledger.assert_kept(&cluster.client()).await;
     cluster.assert_digests_agree().await;
 }
@@ -112,7 +112,7 @@ async fn a_damaged_snapshot_is_never_used() {
     let mut cluster = with_snapshots().await;
     let leader = cluster.leader().await;
 
-    // Its own: named and thrown away; another one will be taken.
+    // A node names and discards its own corrupt snapshot, and takes a new one later.
     for (node, (begins, contains), damage, said_of_it) in [
         (
             (leader + 1) % 3,
@@ -120,7 +120,8 @@ async fn a_damaged_snapshot_is_never_used() {
             Damage::FlipEarly,
             "the record of the snapshot",
         ),
-        // Tables are shared with the state by links; this is the snapshot's alone.
+        // Table files are hard links shared with the database, but the manifest belongs to the snapshot
+        // alone.
         (
             (leader + 2) % 3,
             ("snapshots/snapshot", "MANIFEST"),
@@ -139,7 +140,7 @@ async fn a_damaged_snapshot_is_never_used() {
         assert!(found, "nothing is said of the damaged {}", file.display());
     }
 
-    // The one that is sent to others. A file that it does not share with the state.
+    // Corrupt the snapshot that the leader sends, in a file that it does not share with the database.
     let leader = cluster.leader().await;
     let node = (leader + 1) % 3;
     let snapshots = cluster.node(leader).data_dir.clone();
@@ -163,7 +164,7 @@ async fn one_changed_byte_in_a_cold_row_is_found_by_verify() {
     assert_eq!(verify(&cluster), Ok(()));
     let leader = cluster.leader().await;
 
-    // As a disk does it: in a table file, in the middle of a value.
+    // Simulate a disk error: change a byte in the middle of a value in a table file.
     let node = (leader + 1) % 3;
     cluster.kill(node).await;
     let file = change_a_byte_of_a_value(&cluster.node(node).data_dir, Value::Cold).remove(0);
@@ -178,13 +179,14 @@ async fn one_changed_byte_in_a_cold_row_is_found_by_verify() {
     );
     fs::remove_dir_all(&cluster.node(node).data_dir).expect("the damaged disk is taken out");
     cluster.restart(node).await;
-    // Until it votes again, the others cannot do without the next one, and that would serve all the same.
+    // Wait until this node votes again. Until then the quorum needs the next node, which would keep serving
+    // despite corruption.
     eventually("all members are scanned and agree", PATIENCE, async || {
         verify(&cluster)
     })
     .await;
 
-    // As a defect does it: through RocksDB, with right checksums.
+    // Simulate a bug: change a value through RocksDB, so that the checksums are valid.
     let node = (leader + 2) % 3;
     cluster.kill(node).await;
     change_a_value(&cluster.node(node).data_dir);
@@ -196,7 +198,7 @@ async fn one_changed_byte_in_a_cold_row_is_found_by_verify() {
         "a damaged node goes on"
     );
     assert!(log_of(&cluster, node).contains("is not what was written"));
-    // Its supervisor starts it again: it stays away, and says how it comes back.
+    // When a supervisor restarts the node, it stays halted and explains how to recover.
     let before = log_of(&cluster, node).len();
     cluster.spawn(node);
     assert!(
@@ -205,7 +207,7 @@ async fn one_changed_byte_in_a_cold_row_is_found_by_verify() {
     );
     let said = log_of(&cluster, node).split_off(before);
     assert!(said.contains("conclave cluster replace"), "{said}");
-    // Nor does a look at all of its data bring it back.
+    // A full rescan does not clear the halt either.
     let rescan = Command::new(*PROGRAM)
         .args(["server", "--rescan", "--config"])
         .arg(&cluster.node(node).config)
@@ -219,14 +221,14 @@ async fn one_changed_byte_in_a_cold_row_is_found_by_verify() {
     fs::remove_dir_all(&cluster.node(node).data_dir).expect("the damaged disk is taken out");
     cluster.restart(node).await;
     cluster.assert_digests_agree().await;
-    // Its predecessor is a member until the change is over, and cannot be scanned.
+    // The node's old incarnation cannot be scanned, and stays a member until the membership change completes.
     eventually("all members are scanned and agree", PATIENCE, async || {
         verify(&cluster)
     })
     .await;
 }
 
-/// Each node reads it when it starts, and could only stay sealed without it.
+/// Every node reads the keyring at startup, and could never unseal without it.
 #[tokio::test]
 async fn a_node_halts_whose_keyring_is_damaged() {
     let mut cluster = with_snapshots().await;
@@ -249,7 +251,7 @@ async fn a_node_halts_whose_keyring_is_damaged() {
     cluster.assert_digests_agree().await;
 }
 
-/// What happens to a file.
+/// A way to corrupt a file.
 #[derive(Clone, Copy)]
 enum Damage {
     FlipEarly,
@@ -282,7 +284,7 @@ impl Damage {
     }
 }
 
-/// A cluster with large values, each node of which has taken a snapshot.
+/// Starts a cluster with large values, in which every node has taken a snapshot.
 async fn with_snapshots() -> TestCluster {
     let cluster = TestCluster::builder()
         .nodes(3)
@@ -308,7 +310,7 @@ async fn with_snapshots() -> TestCluster {
     cluster
 }
 
-/// The largest file whose path within the data directory begins so, and whose name contains this.
+/// The largest file whose path in the data directory starts with `begins` and whose name contains `contains`.
 fn largest(data_dir: &Path, begins: &str, contains: &str) -> PathBuf {
     let files = files_below(data_dir).expect("the data directory");
     let found = files.into_iter().filter(|file| {
@@ -329,7 +331,7 @@ fn log_of(cluster: &TestCluster, node: usize) -> String {
     fs::read_to_string(&cluster.node(node).log).unwrap_or_default()
 }
 
-/// `conclave cluster verify`; what it says when it fails.
+/// Runs `conclave cluster verify`. The error is its output.
 fn verify(cluster: &TestCluster) -> Result<(), String> {
     let output = cluster
         .command()
@@ -343,17 +345,17 @@ fn verify(cluster: &TestCluster) -> Result<(), String> {
     Err(String::from_utf8_lossy(&said).into_owned())
 }
 
-/// A stored value.
+/// The kind of stored value to corrupt.
 #[derive(Clone, Copy)]
 enum Value {
-    /// A large one that nobody reads, and neither do those beside it: small rows share a block and its checksum with
-    /// the large one after them.
+    /// A large value that is never read. Its neighbours must not be read either, because small rows share a
+    /// block and its checksum with the large row after them.
     Cold,
-    /// The small ones: the keyring, and perhaps what nodes signed of the audit.
+    /// The small values: the keyring, and possibly the nodes' audit checkpoint signatures.
     Keyring,
 }
 
-/// Changes one byte of a stored value where it lies in a table file (of each small one), and returns these files.
+/// Changes one byte of each selected value directly in its table file, and returns the changed files.
 fn change_a_byte_of_a_value(data_dir: &Path, value: Value) -> Vec<PathBuf> {
     let generation = fs::read_to_string(data_dir.join("state/current")).expect("the pointer");
     let directory = data_dir.join("state").join(generation.trim());

@@ -1,5 +1,5 @@
-//! Disks that are not what the cluster remembers: wiped, of yesterday, another cluster's. A data
-//! directory is an incarnation; its Raft id is never used again.
+//! Data directories that were wiped, restored from an old copy, or taken from another cluster. Each data
+//! directory is one incarnation of a node, and its Raft ID is never reused.
 
 use conclave_fault_layer::copy_directory;
 use conclave_proto::messages::{HealthState, NodeRole};
@@ -10,7 +10,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// Longer than several elections take.
+/// Long enough for several elections.
 const OBSERVED: Duration = Duration::from_secs(5);
 
 #[tokio::test]
@@ -20,7 +20,7 @@ async fn a_wiped_disk_and_yesterdays_rejoin_as_new_incarnations() {
     load.wait_for_more(50).await;
     let mut used = ids(&cluster).await;
 
-    // Wiped.
+    // A wiped disk.
     let leader = cluster.leader().await;
     let (wiped, old) = ((leader + 1) % 3, (leader + 2) % 3);
     cluster.kill(wiped).await;
@@ -28,7 +28,7 @@ async fn a_wiped_disk_and_yesterdays_rejoin_as_new_incarnations() {
     cluster.spawn(wiped);
     takes_its_place(&cluster, wiped, &mut used).await;
 
-    // Of yesterday: a copy from before much was written.
+    // A stale disk: a copy from before many writes.
     let yesterday = cluster.path().join("yesterday");
     cluster.kill(old).await;
     copy_directory(&cluster.node(old).data_dir, &yesterday);
@@ -38,7 +38,7 @@ async fn a_wiped_disk_and_yesterdays_rejoin_as_new_incarnations() {
         .status(leader)
         .await
         .and_then(|status| status.committed_index);
-    // Known to the leader, not only done: what nobody heard of cannot be missed.
+    // The leader must have seen the acknowledgement, or it could not detect that the entries are gone.
     let name = cluster.node(old).name.clone();
     eventually("the node has acknowledged more", PATIENCE, async || {
         let known = cluster.client_of(leader).members().await;
@@ -67,7 +67,7 @@ async fn a_wiped_disk_and_yesterdays_rejoin_as_new_incarnations() {
 
 #[tokio::test]
 async fn another_clusters_disk_is_refused() {
-    // Every test cluster has the same name and the same names of nodes: only the disk is foreign.
+    // All test clusters have the same cluster and node names, so only the disk is foreign.
     let mut other = TestCluster::builder().nodes(3).start().await;
     for node in 0..3 {
         other.kill(node).await;
@@ -92,12 +92,12 @@ async fn another_clusters_disk_is_refused() {
         }
     })
     .await;
-    // It serves nobody, and harms nobody.
+    // The node serves no requests and does not disturb the others.
     let foreign = cluster.client_of(follower).with_timeout(Duration::from_secs(1));
     assert!(foreign.get("app/key", None).await.is_err());
     assert_eq!(client.put("app/key", b"ours again").await, Ok(2));
 
-    // With its own disk it is what it was.
+    // With its own disk it recovers.
     cluster.kill(follower).await;
     fs::remove_dir_all(&data_dir).expect("the foreign disk is taken out");
     fs::rename(&aside, &data_dir).expect("its own disk is put back");
@@ -107,7 +107,7 @@ async fn another_clusters_disk_is_refused() {
         id
     );
 
-    // A disk that bears another name is refused at once.
+    // A disk with another node's name is rejected immediately.
     cluster.kill(follower).await;
     let neighbour = cluster.node((follower + 1) % 3).data_dir.clone();
     cluster.kill((follower + 1) % 3).await;
@@ -122,7 +122,7 @@ async fn another_clusters_disk_is_refused() {
     );
 }
 
-/// An entry on nodes 1 and 2 only; 2 is wiped, and 1 is killed: 2 and 3 must not elect.
+/// An entry is only on nodes 1 and 2. After 2 is wiped and 1 is killed, 2 and 3 must not elect a leader.
 #[tokio::test]
 async fn two_wipes_lose_nothing() {
     let mut cluster = TestCluster::builder().nodes(3).start().await;
@@ -152,7 +152,7 @@ async fn two_wipes_lose_nothing() {
     while from.elapsed() < OBSERVED {
         for node in [second, third] {
             let status = cluster.status(node).await.expect("it answers");
-            // The one that has the entry may still be known as the leader of its term.
+            // The node with the entry may still be reported as the leader of its term.
             assert!(status.term <= term, "an election without the entry: {status:?}");
             assert_ne!(status.role, NodeRole::Leader);
         }
@@ -161,7 +161,7 @@ async fn two_wipes_lose_nothing() {
     let health = cluster.client_of(third).health().await.expect("its health");
     assert_eq!(health.state, HealthState::NoQuorum);
 
-    // The only node that has the entry comes back, and with it the cluster.
+    // The cluster recovers when the only node with the entry returns.
     cluster.spawn(first);
     takes_its_place(&cluster, second, &mut used).await;
     let client = cluster.client();
@@ -177,7 +177,7 @@ async fn ids(cluster: &TestCluster) -> BTreeSet<u64> {
     members.iter().map(|member| member.id).collect()
 }
 
-/// Waits until a node votes under an id that was never used before, in its predecessor's place.
+/// Waits until a node has replaced its old incarnation as a voter, under an ID that was never used before.
 async fn takes_its_place(cluster: &TestCluster, node: usize, used: &mut BTreeSet<u64>) {
     let name = &cluster.node(node).name;
     let id = eventually("the node takes its predecessor's place", PATIENCE, async || {

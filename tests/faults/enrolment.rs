@@ -1,5 +1,6 @@
-//! Keys that enrol machines, and the machines, while nodes die, are cut off, start anew, are sealed or have a wrong clock: a key
-//! for one machine lets in one, whoever was let in gets his certificate, and who was deleted is served by nobody.
+//! Auth keys and device enrolment while nodes crash, are partitioned, restart, are sealed or have a wrong
+//! clock. A single-use key admits exactly one device, an admitted device gets its certificate, and no node
+//! serves a deleted device.
 
 use crate::guessing;
 use conclave_client::Client;
@@ -21,7 +22,7 @@ const NAME: &str = "app/key";
 const JOINERS: usize = 64;
 /// `cluster.staleness_bound_ms`'s default.
 pub const BOUND: Duration = Duration::from_secs(2);
-/// An answer that was decided within the bound needs to travel.
+/// Allowance for the delivery of a response that was decided within the bound.
 const ON_ITS_WAY: Duration = Duration::from_millis(500);
 const HOUR_MS: i64 = 3_600_000;
 
@@ -48,7 +49,7 @@ async fn keys_and_machines_outlive_faults() {
     a_sealed_node_says_so(&mut cluster, &tailnet).await;
 }
 
-/// One key for one machine, and the leader dies midway.
+/// Many devices race for a single-use key, and the leader is killed midway.
 async fn one_of_many_is_let_in(cluster: &mut TestCluster, tailnet: &Tailnet) {
     let key = tailnet.auth_key(json!({ "tags": ["tag:ci"] })).await;
     let leader = cluster.leader().await;
@@ -61,7 +62,7 @@ async fn one_of_many_is_let_in(cluster: &mut TestCluster, tailnet: &Tailnet) {
             (machine, answer)
         });
     }
-    // Somebody has been answered by then: the others are on their way.
+    // Kill the leader after the first response, while the other requests are in flight.
     let mut answered = vec![joiners.join_next().await.expect("a joiner").expect("it ends")];
     cluster.kill(leader).await;
     while let Some(joiner) = joiners.join_next().await {
@@ -86,7 +87,7 @@ async fn one_of_many_is_let_in(cluster: &mut TestCluster, tailnet: &Tailnet) {
     assert_eq!(shown["invalid"], true, "{shown}");
 }
 
-/// The node that let it in dies, and nobody has heard the answer.
+/// The node that admitted a device is killed before the device receives the response.
 async fn who_lost_the_answer_gets_it_again(cluster: &mut TestCluster, tailnet: &Tailnet) {
     let key = tailnet.auth_key(json!({ "tags": ["tag:ci"] })).await;
     let (machine, edge, other) = (Machine::new("unheard"), 1, 2);
@@ -112,12 +113,13 @@ async fn who_lost_the_answer_gets_it_again(cluster: &mut TestCluster, tailnet: &
         .await
         .expect(200);
     assert_eq!(certificate(&joined), certificate(&again));
-    // It may have been answered just before.
+    // The response may have arrived just before the kill.
     assert!(heard.is_none_or(|heard| certificate(&heard) == certificate(&joined)));
     cluster.restart(edge).await;
 }
 
-/// It deletes nothing, and serves nobody whom another node deletes; but for polls, and those for a while.
+/// A partitioned node deletes nothing. It rejects a device that another node deleted, except for polls within
+/// the staleness bound.
 async fn a_node_that_is_cut_off(cluster: &TestCluster, tailnet: &Tailnet) {
     let (kept, key) = (
         tailnet.auth_key(json!({})).await,
@@ -173,12 +175,12 @@ async fn a_node_that_is_cut_off(cluster: &TestCluster, tailnet: &Tailnet) {
         },
     )
     .await;
-    // What could not be confirmed was not done, or was: both are said by every node alike.
+    // The unconfirmed deletion may or may not have happened, but all nodes must agree.
     let shown = join_all((0..3).map(async |node| tailnet.at(node).get(&path_of(&kept)).await.json())).await;
     assert!(shown.windows(2).all(|pair| pair[0] == pair[1]), "{shown:?}");
 }
 
-/// Starting anew, a snapshot in place of the log, new keys, and a clock that is an hour off.
+/// Keys and devices survive a restart, a snapshot install, a key rotation, and a clock that is an hour off.
 async fn nothing_else_changes_them(cluster: &mut TestCluster, tailnet: &Tailnet) {
     let unused = tailnet.auth_key(json!({ "tags": ["tag:ci"] })).await;
     let reusable = tailnet
@@ -188,7 +190,7 @@ async fn nothing_else_changes_them(cluster: &mut TestCluster, tailnet: &Tailnet)
     let machine = Machine::new("lasting");
     let joined = tailnet.join(secret(&used), &machine).await.expect(200);
     let identity = machine.identity(cluster, &joined);
-    // By the wrong clock both would be over.
+    // By the wrong clock, both would have expired.
     let body = json!({ "capabilities": { "devices": {} }, "expirySeconds": 1800 });
     let short = tailnet.post("tailnet/-/keys", body).await.expect(200).json();
     let ephemeral = tailnet.auth_key(json!({ "ephemeral": true })).await;
@@ -214,7 +216,7 @@ async fn nothing_else_changes_them(cluster: &mut TestCluster, tailnet: &Tailnet)
     nobody_poses_as_a_node_that_is_down(cluster, tailnet, 2).await;
     cluster.restart(2).await;
     cluster.succeed(&["seal", "rotate"]);
-    // Whoever leads stamps what is written.
+    // The leader timestamps the writes.
     let wrong = cluster.leader().await;
     cluster.set_clock_offset_ms(wrong, HOUR_MS);
     cluster.wait_until_another_leads(wrong).await;
@@ -253,14 +255,15 @@ async fn nothing_else_changes_them(cluster: &mut TestCluster, tailnet: &Tailnet)
         .expect(409);
 }
 
-/// Kills a node, and has the others go on until they can send it nothing but a snapshot.
+/// Kills a node, and writes to the others until it can only catch up from a snapshot.
 async fn a_node_lacks_more_than_the_log_has(cluster: &mut TestCluster, node: usize) {
     let last = cluster.status(node).await.expect("its status").last_log_index;
     cluster.kill(node).await;
     let others: Vec<usize> = (0..cluster.len()).filter(|other| *other != node).collect();
     let mut round = 0_u8;
     eventually("the others' logs begin later", PATIENCE, async || {
-        // More than they keep for one that may come back: four times what the settings add up to.
+        // Write more than the log retains for a lagging follower, which is four times the sum of the
+        // settings.
         for _ in 0..40 {
             round = round.wrapping_add(1);
             let put = cluster
@@ -280,7 +283,8 @@ async fn a_node_lacks_more_than_the_log_has(cluster: &mut TestCluster, node: usi
     .await;
 }
 
-/// A machine gets no certificate for a node's public key, also from one that has not met that node since it started.
+/// A device cannot get a certificate for a node's public key, even from a node that has not connected to that
+/// node since it started.
 async fn nobody_poses_as_a_node_that_is_down(cluster: &mut TestCluster, tailnet: &Tailnet, down: usize) {
     let asked = (down + 1) % cluster.len();
     cluster.stop(asked).await;
@@ -345,7 +349,7 @@ async fn a_sealed_node_says_so(cluster: &mut TestCluster, tailnet: &Tailnet) {
     }
 }
 
-/// Asks at one node after the other until one says whether the machine is let in.
+/// Tries each node in turn until one admits or rejects the device.
 async fn until_answered(tailnet: &Tailnet, key: &str, machine: &Machine) -> Answer {
     let deadline = Instant::now() + PATIENCE;
     loop {
@@ -361,7 +365,7 @@ pub fn device_at(cluster: &TestCluster, identity: &Identity, node: usize) -> Cli
     cluster.client_as(Some(identity)).at(node).with_timeout(BOUND * 5)
 }
 
-/// Whether a poll was answered, and with "not modified".
+/// Whether a poll returns "not modified".
 pub async fn unchanged(client: &Client) -> bool {
     matches!(client.get_if_changed(NAME, 1).await, Ok(None))
 }

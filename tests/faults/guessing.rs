@@ -1,4 +1,4 @@
-//! Guessing keys, at each route that takes one.
+//! Rate limiting of key guessing, on every route that accepts a key.
 
 use crate::enrolment::{BOUND, certificate, device_at, unchanged};
 use conclave_testkit::{
@@ -13,10 +13,10 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// One way to guess keys.
+/// A route on which a client guesses keys.
 struct Guessing {
     route: &'static str,
-    /// The guesser has an address of his own, so that each route refuses him by itself.
+    /// Each guesser has its own source address, so that each route is rate-limited separately.
     from: [u8; 4],
     guess: fn(RequestBuilder, &str) -> RequestBuilder,
 }
@@ -45,12 +45,13 @@ const WAYS_TO_GUESS: [Guessing; 3] = [
         },
     },
 ];
-/// `limits.unknown_keys_per_s_per_source`'s default. Ten times as many may come at once.
+/// The default of `limits.unknown_keys_per_s_per_source`. The burst is ten times as large.
 const MISSES_PER_S: u64 = 10;
-/// So often each of them tries.
+/// The interval between a guesser's attempts.
 const GUESSED_EVERY: Duration = Duration::from_millis(10);
 
-/// Whoever guesses is slowed down at each route, and nothing is recorded of it; others come in meanwhile, and do not wait.
+/// Checks that guessers are rate-limited on every route and are not audited, while other clients join without
+/// delay.
 pub async fn hurts_nobody_else(cluster: &TestCluster, tailnet: &Tailnet) {
     let key = tailnet.auth_key(json!({ "tags": ["tag:ci"] })).await;
     let machine = Machine::new("honest");
@@ -66,7 +67,7 @@ pub async fn hurts_nobody_else(cluster: &TestCluster, tailnet: &Tailnet) {
         let (mut calls, mut longest) = (0, Duration::ZERO);
         while Instant::now() < until {
             let began = Instant::now();
-            // Neither leaves anything in the log.
+            // Neither a repeated join nor a poll writes to the Raft log.
             let again = tailnet.at(0).join(secret(&key), &machine).await.expect(200);
             assert_eq!(certificate(&again), certificate(&joined));
             assert!(unchanged(&reader).await);
@@ -86,13 +87,13 @@ pub async fn hurts_nobody_else(cluster: &TestCluster, tailnet: &Tailnet) {
         assert!(refused <= allowed && slowed_down > 0, "{refused}, {slowed_down}");
     }
     assert!(calls > 0 && longest < BOUND, "{calls}, {longest:?}");
-    // Nodes have something to say to each other now and then.
+    // Allow for the nodes' own occasional entries.
     assert!(written < 30, "{written} entries");
 }
 
 impl Guessing {
-    /// Goes on until then, and until it is slowed down. Answers how many guesses were refused as wrong, and how many because
-    /// there were too many.
+    /// Guesses until `until` has passed and the rate limit has applied. Returns how many guesses were
+    /// rejected as wrong and how many were rate-limited.
     async fn go_on(&self, cluster: &TestCluster, until: Instant) -> (u64, u64) {
         let (http, url) = (
             from(cluster, self.from.into()),
@@ -123,7 +124,7 @@ impl Guessing {
     }
 }
 
-/// A caller from another address of loopback.
+/// An HTTP client with the given loopback source address.
 fn from(cluster: &TestCluster, address: IpAddr) -> reqwest::Client {
     let client = reqwest::Client::builder();
     let tls = cluster

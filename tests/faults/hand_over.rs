@@ -1,10 +1,10 @@
-//! SIGTERM hands leadership over before anything is refused, so that a rolling restart under load
-//! fails no write.
+//! Graceful shutdown. On SIGTERM a leader transfers leadership before it rejects any request, so a rolling
+//! restart under load fails no write.
 
 use conclave_testkit::{TestCluster, load::Load};
 use std::time::{Duration, Instant};
 
-/// Leadership that is handed over costs much less than an election after a crash.
+/// A leadership transfer is much faster than an election after a crash.
 const LONGEST_GAP: Duration = Duration::from_secs(2);
 
 #[tokio::test]
@@ -14,7 +14,7 @@ async fn a_rolling_restart_fails_no_write() {
     load.wait_for_more(200).await;
     let mut stopped = Vec::new();
     for node in 0..cluster.len() {
-        // Each of them is stopped while it leads.
+        // Stop each node while it is the leader.
         let id = cluster.status(node).await.and_then(|status| status.node_id);
         let transfer = conclave_proto::messages::TransferLeadership {
             to: id,
@@ -44,13 +44,13 @@ async fn a_rolling_restart_fails_no_write() {
     ledger.assert_kept(&cluster.client()).await;
     cluster.assert_digests_agree().await;
 
-    // The whole cluster, one after the other: the last ones find nobody to hand over to.
+    // Stop the whole cluster in turn. The last nodes have no node to transfer leadership to.
     for node in 0..cluster.len() {
         cluster.stop(node).await;
         let log = std::fs::read_to_string(&cluster.node(node).log).expect("its log");
         assert!(log.contains("handed leadership over before stopping"), "{log}");
         assert!(!log.contains("halted"), "node {node} was only stopped:\n{log}");
-        // Repeated many times a second while a node is down.
+        // openraft would repeat this many times a second while a node is down.
         assert!(!log.contains("sending error to RaftCore"), "{log}");
     }
 }

@@ -1,18 +1,17 @@
-//! kill -9 of the leader, of a follower and of all nodes under load: nothing acknowledged is lost,
-//! no version number stands for two values, and the nodes agree afterwards.
+//! SIGKILL of the leader, a follower and all nodes under load. No acknowledged write is lost, no version
+//! number is used for two values, and the replicas agree afterwards.
 
 use conclave_testkit::{TestCluster, load::Load};
 use rustix::process::Signal;
 use std::time::{Duration, Instant};
 
-/// How often the leader is killed. Each time shows its own write gap.
+/// How often the leader is killed. Each kill yields one measurement of the failover time.
 const LEADERS_KILLED: usize = 3;
 
-/// The promise: writes flow again within a second. A machine that is busy with something else may
-/// miss it, but not every time.
+/// Writes should resume within a second. A busy host may miss that, but not on every attempt.
 const PROMISED_GAP: Duration = Duration::from_secs(1);
 
-/// What no try may exceed.
+/// The limit for every attempt.
 const LONGEST_GAP: Duration = Duration::from_secs(3);
 
 #[tokio::test]
@@ -39,7 +38,7 @@ async fn nothing_acknowledged_is_lost_when_nodes_are_killed() {
     let follower_killed = (before, Instant::now());
     cluster.restart(follower).await;
 
-    // All at once. The writers wait until a majority is back.
+    // Kill all nodes together. The writers wait until a quorum is back.
     let all = 0..cluster.len();
     all.clone().for_each(|node| cluster.signal(node, Signal::KILL));
     for node in all.clone() {

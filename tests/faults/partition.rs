@@ -1,5 +1,5 @@
-//! A leader that is cut off from the majority: it discloses nothing and acknowledges nothing, polls
-//! are answered only within the staleness bound, it is replaced, and its return deposes nobody.
+//! A leader partitioned from the majority. It returns no secret, acknowledges no write, and answers polls
+//! only within the staleness bound. It is replaced, and does not depose the new leader when it returns.
 
 use conclave_client::Client;
 use conclave_proto::messages::HealthState;
@@ -9,9 +9,9 @@ use std::time::{Duration, Instant};
 const NAME: &str = "app/key";
 /// `cluster.staleness_bound_ms`'s default.
 const BOUND: Duration = Duration::from_secs(2);
-/// An answer that was decided within the bound needs to travel.
+/// Allowance for the delivery of a response that was decided within the bound.
 const ON_ITS_WAY: Duration = Duration::from_millis(250);
-/// Longer than several elections take.
+/// Long enough for several elections.
 const OBSERVED: Duration = Duration::from_secs(3);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -32,7 +32,7 @@ async fn a_leader_is_cut_off(nodes: usize, followers: usize) {
     let majority: Vec<usize> = (0..nodes).filter(|node| !minority.contains(node)).collect();
     let term = cluster.status(leader).await.expect("it answers").term;
     for node in &minority {
-        // A fresh confirmation, which may serve polls for a while.
+        // Refresh the node's confirmation from the leader, so that it can answer polls for a while.
         assert!(unchanged(&cluster.client_of(*node)).await);
     }
 
@@ -54,7 +54,7 @@ async fn a_leader_is_cut_off(nodes: usize, followers: usize) {
     let (answered, (next, next_term)) = tokio::join!(watched, outside);
     eprintln!("polls answered by nodes that were cut off: {answered:?}");
 
-    // Its return deposes nobody.
+    // The new leader stays when the partition heals.
     cluster.network().heal();
     let returned = Instant::now();
     eventually("those cut off follow the new leader", PATIENCE, async || {
@@ -81,7 +81,7 @@ async fn a_leader_is_cut_off(nodes: usize, followers: usize) {
     cluster.assert_digests_agree().await;
 }
 
-/// Asks a node that is cut off for everything, for as long as it takes to be sure. Returns how many
+/// Sends reads, writes and polls to a partitioned node until well after the staleness bound. Returns how many
 /// polls it answered.
 async fn watch_cut_off(client: Client, cut: Instant) -> usize {
     let patient = client.with_timeout(BOUND * 3);
@@ -109,7 +109,7 @@ async fn watch_cut_off(client: Client, cut: Instant) -> usize {
     answered
 }
 
-/// Whether a poll was answered, and with "not modified".
+/// Whether a poll returns "not modified".
 async fn unchanged(client: &Client) -> bool {
     match client.get_if_changed(NAME, 1).await {
         Ok(None) => true,

@@ -1,6 +1,6 @@
-//! The power of one node and of all is cut under load: whatever was not synced is gone from the
-//! disks (ends of files, and names of directories), and still nothing acknowledged is lost. With
-//! syncing switched off the same check fails.
+//! Simulated power cuts of one node and of all nodes under load. All unsynced file data and directory entries
+//! are discarded, yet no acknowledged write is lost. As a control, the same check fails when syncing is
+//! disabled.
 
 use conclave_fault_layer::{FaultLayer, Lost};
 use conclave_testkit::{
@@ -30,12 +30,12 @@ async fn nothing_acknowledged_is_lost_when_the_power_is_cut() {
         );
         load.wait_for_more(200).await;
         cluster.restart(node).await;
-        // Its disk holds everything that it acknowledged: it is the same incarnation.
+        // Its disk has everything that it acknowledged, so it keeps its Raft ID.
         assert_eq!(cluster.status(node).await.and_then(|status| status.node_id), id);
         load.wait_for_more(100).await;
     }
 
-    // Everybody at once.
+    // All nodes together.
     let lost = cluster.cut_power(&[0, 1, 2]).await;
     eprintln!("lost with everybody's power: {} files", lost.len());
     (0..cluster.len()).for_each(|node| cluster.spawn(node));
@@ -74,7 +74,7 @@ async fn without_syncing_a_power_cut_loses_what_was_acknowledged() {
     );
 }
 
-/// A disk may forget each name that was given, moved or removed since its directory was synced.
+/// The fault layer undoes every creation, rename and removal since the directory's last sync.
 #[test]
 fn the_layer_takes_names_whose_directories_were_not_synced() {
     let folder = tempfile::tempdir().expect("a temporary folder");
@@ -111,11 +111,11 @@ fn the_layer_takes_names_whose_directories_were_not_synced() {
         (read("replaced"), read("kept/other")),
         ("12\n".into(), "8\n".into())
     );
-    // What the disk held then is durable: another cut takes nothing.
+    // What survived one power cut is durable, so a second one loses nothing.
     assert_eq!(layer.lose_what_was_not_synced(&data), []);
 }
 
-/// And the bytes that were written over since a file was synced.
+/// The fault layer restores the bytes that were overwritten since the file's last sync.
 #[test]
 fn the_layer_takes_bytes_that_were_written_over() {
     let folder = tempfile::tempdir().expect("a temporary folder");
@@ -156,7 +156,7 @@ os.pwrite(file, b'2nd-third', 6)";
     assert_eq!(layer.lose_what_was_not_synced(&data), []);
 }
 
-/// The nodes do rely on what they sync of directories: without it nothing is left of a disk.
+/// A control: the nodes depend on directory syncs, and lose their files without them.
 #[tokio::test]
 async fn without_syncing_directories_a_power_cut_loses_what_was_acknowledged() {
     let mut cluster = TestCluster::builder()
@@ -170,7 +170,7 @@ async fn without_syncing_directories_a_power_cut_loses_what_was_acknowledged() {
     assert!(lost.contains(&Lost::Name("log".into())), "{lost:?}");
 }
 
-/// What is lost, once the cluster serves again; a cluster that does not come back lost everything.
+/// Returns the lost writes once the cluster is ready. If a node refuses to start, all writes are lost.
 async fn losses_once_decided(cluster: &mut TestCluster, ledger: &Ledger) -> Vec<String> {
     let client = cluster.client().with_timeout(Duration::from_secs(5));
     let put = eventually(

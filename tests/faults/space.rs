@@ -1,17 +1,19 @@
-//! A disk down to its reserve: the leader hands over, the cluster goes on without that node, and the
-//! node resumes by itself. With every disk full, writes are refused with the reason, deletions and revocations of
-//! certificates pass, and the cluster can be emptied, also if an entry was left uncommitted that the full disks refuse.
+//! Low disk space. A leader whose disk reaches its reserve transfers leadership, the cluster continues
+//! without it, and it resumes automatically.
+//!
+//! When all disks are full, writes are rejected with the reason, but deletions and certificate revocations
+//! succeed. Space can be freed even if the log ends in an uncommitted entry that the full disks reject.
 
 use conclave_client::ClientError;
 use conclave_proto::messages::HealthState;
 use conclave_testkit::{PATIENCE, TestCluster, eventually};
 use std::{fs, path::PathBuf, time::Duration};
 
-/// The variable by which a node believes a file's figure rather than its file system.
+/// The free bytes of a healthy disk. Test nodes read their free space from a file: see [`FreeSpace`].
 use conclave_raft::storage::space::FIGURE_FILE_VARIABLE;
 
 const PLENTY: u64 = 10 << 30;
-/// Below `cluster.reserve_bytes` (64 MiB in test clusters), by less than a third of what lies between that and
+/// Below `cluster.reserve_bytes` (64 MiB in test clusters), by less than a third of the distance to
 /// `cluster.last_reserve_bytes` (16 MiB).
 const BELOW_RESERVE: u64 = 56 << 20;
 
@@ -26,7 +28,7 @@ async fn a_disk_down_to_its_reserve() {
     let client = cluster.client();
     assert_eq!(client.put("app/key", b"before").await, Ok(1));
 
-    // The leader's disk.
+    // Fill the leader's disk.
     let full = cluster.leader().await;
     figures.set(full, BELOW_RESERVE);
     eventually("the node with the full disk hands over", PATIENCE, async || {
@@ -59,7 +61,7 @@ async fn a_disk_down_to_its_reserve() {
         status.last_log_index
     );
 
-    // It resumes by itself.
+    // The node resumes automatically.
     figures.set(full, PLENTY);
     eventually("the node resumes", PATIENCE, async || {
         let status = cluster.status(full).await.ok_or("it does not answer")?;
@@ -72,8 +74,8 @@ async fn a_disk_down_to_its_reserve() {
     .await;
     cluster.assert_digests_agree().await;
 
-    // All disks, while nothing is under way: a put through each node comes after the records of what
-    // was asked of it. From then on health is asked, because a look at the status is a record.
+    // Fill all disks while the cluster is idle. A put through each node flushes that node's pending audit
+    // entries. From here on the test polls health instead of status, because status requests are audited.
     for node in 0..3 {
         let put = cluster.client_of(node).put("app/last", b"before").await;
         put.expect("there is space");
@@ -103,7 +105,7 @@ async fn a_disk_down_to_its_reserve() {
     assert!(refused.headers().contains_key("Retry-After"));
     let reason = refused.text().await.expect("a reason");
     assert!(reason.contains("no space"), "{reason}");
-    // Perhaps a thief filled them.
+    // Revocation must work, because an attacker may have filled the disks.
     let said = cluster.succeed(&["pki", "revoke", "--fingerprint", &"5f".repeat(32)]);
     assert!(said.contains("is revoked"), "{said}");
     client.delete("app/key").await.expect("what frees space passes");
@@ -123,8 +125,8 @@ async fn a_disk_down_to_its_reserve() {
     emptied_although_an_entry_waits(&mut cluster, &figures).await;
 }
 
-/// A put reaches the leader's log and no other; then all disks are full. It would be refused by the
-/// followers, and what frees space would wait behind it.
+/// A put reaches only the leader's log, and then all disks fill up. Deletions must not be stuck behind that
+/// entry, which the followers would reject.
 async fn emptied_although_an_entry_waits(cluster: &mut TestCluster, figures: &Figures) {
     let client = cluster.client();
     client.put("app/goes", b"soon").await.expect("there is space");
@@ -144,7 +146,7 @@ async fn emptied_although_an_entry_waits(cluster: &mut TestCluster, figures: &Fi
         client.delete("app/goes").await.map_err(|error| error.to_string())
     })
     .await;
-    // The client tries again until its time is up.
+    // The client retries until its timeout.
     let hasty = cluster.client().with_timeout(Duration::from_secs(1));
     let refused = hasty.put("app/too-much", b"no space").await;
     assert!(refused.is_err(), "{refused:?}");
@@ -163,7 +165,7 @@ async fn emptied_although_an_entry_waits(cluster: &mut TestCluster, figures: &Fi
     cluster.assert_digests_agree().await;
 }
 
-/// A file for each node, with the bytes that it believes to be free.
+/// One file per node, from which it reads its free bytes.
 struct Figures(tempfile::TempDir);
 
 impl Figures {
@@ -180,7 +182,7 @@ impl Figures {
     fn set(&self, node: usize, free_bytes: u64) {
         let next = self.0.path().join("next");
         fs::write(&next, free_bytes.to_string()).expect("the figure is written");
-        // A node never reads a half.
+        // Rename, so that a node never reads a partly written file.
         fs::rename(&next, self.file(node)).expect("the figure is put in its place");
     }
 }

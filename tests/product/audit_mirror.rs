@@ -1,5 +1,5 @@
-//! The audit's tree outside of the cluster: tiles that any node serves, and a folder of them that others than we
-//! can read, that grows with the log, and into which no other past gets.
+//! Mirroring of the audit log's Merkle tree. Any node serves its tiles. A mirror directory is readable by
+//! third-party tools, grows with the log, and rejects a conflicting history.
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use conclave_proto::messages::AuditListRequest;
@@ -35,7 +35,7 @@ async fn others_find_each_record_in_the_folder_and_what_was_altered() {
     let arguments = ["run", ".", folder, &auditor.key, &leaf, preimage];
     let read = async || module.go(&auditor.cluster.command(), &arguments).await;
 
-    // Ends within the first tile, and within the second.
+    // The log ends within the first tile, and then within the second.
     for puts in [0, 300] {
         auditor.put(puts).await;
         let size = auditor.update();
@@ -86,7 +86,7 @@ async fn a_mirror_shows_which_past_is_another() {
         "{said}"
     );
     assert_eq!(fs::read_to_string(&checkpoint).expect("a checkpoint"), other);
-    // Nor is anything verified with it.
+    // Verification against that mirror fails too.
     assert_eq!(auditor.cluster.run(&verify).status.code(), Some(5));
 }
 
@@ -108,7 +108,7 @@ async fn any_node_serves_the_tree_and_many_tiles_share_a_record() {
         let text = note.text();
         let size: usize = text.lines().nth(1).expect("a size").parse().expect("a number");
         assert!(size < 256 && text.ends_with("=\n"), "{text}");
-        // Also where the entry was not applied yet when the checkpoint was signed.
+        // Includes nodes that had not applied the entry when the checkpoint was signed.
         for node in 0..cluster.len() {
             let below = format!("tile/0/000.p/{size}");
             let tile = get(&administrator.at(node), &below).await.expect(200);
@@ -135,7 +135,7 @@ async fn any_node_serves_the_tree_and_many_tiles_share_a_record() {
     for _ in 0..READ_AGAIN {
         get(&administrator.at(0), "tile/0/000.p/1").await.expect(200);
     }
-    // What it counted it writes before it stops.
+    // A node flushes its aggregated audit entries before it stops.
     cluster.stop(0).await;
     let request = AuditListRequest {
         action: Some("audit-read".to_owned()),
@@ -155,7 +155,7 @@ async fn any_node_serves_the_tree_and_many_tiles_share_a_record() {
 }
 
 impl Auditor {
-    /// A cluster in which something happened, and a bundle about it.
+    /// Starts a cluster, runs some operations, and exports a bundle.
     async fn with_history() -> Self {
         let cluster = TestCluster::builder().nodes(3).start().await;
         let mut auditor = Self {
@@ -181,7 +181,7 @@ impl Auditor {
         }
     }
 
-    /// Brings the mirror up to date; answers how many records the log has.
+    /// Updates the mirror and returns the number of entries in the log.
     fn update(&self) -> u64 {
         let mirror = self.mirror.to_str().expect("a path in UTF-8");
         let said = self

@@ -1,5 +1,5 @@
-//! The audit proves itself: what is exported is verified without a cluster, by us and by a program that has
-//! nothing of ours, and whatever somebody does to it is noticed and named.
+//! Audit log proofs. An export is verified offline, by the CLI and by independent verifiers, and every kind
+//! of tampering is detected and described.
 
 use conclave_fault_layer::copy_directory;
 use conclave_proto::messages::AuditListRequest;
@@ -17,11 +17,11 @@ use std::{
 
 struct Auditor {
     cluster: TestCluster,
-    /// All that `audit key` printed.
+    /// The output of `audit key`.
     keys: String,
 }
 
-/// A bundle whose lines can be changed.
+/// An exported bundle that a test can tamper with.
 #[derive(Clone)]
 struct Bundle {
     lines: Vec<Value>,
@@ -47,7 +47,7 @@ async fn an_export_is_verified_and_tampering_is_named() {
         bundle.write();
         auditor.verify(&bundle, &[])
     };
-    // The record after the first line has the number 0.
+    // Entry 0 is on the line after the header.
     let put = 1 + all
         .records()
         .iter()
@@ -97,7 +97,7 @@ async fn an_export_is_verified_and_tampering_is_named() {
         ]
     );
 
-    // Another cluster's key does not do.
+    // Another cluster's key is rejected.
     let other =
         "conclave/00000000000000000000000000000000+00000000+AQAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA";
     let refused = auditor
@@ -118,7 +118,7 @@ async fn a_bundle_about_one_secret_has_all_of_it_and_nothing_else() {
         .collect();
     assert_eq!(
         actions,
-        // The export's own is the last.
+        // The last entry is the export itself.
         ["put", "get", "put", "get", "audit-read"],
         "{about:?}",
         about = about.lines
@@ -133,7 +133,7 @@ async fn a_bundle_about_one_secret_has_all_of_it_and_nothing_else() {
         let faults = auditor.verify(&less, &[]);
         assert!(!faults.is_empty(), "{gone}");
     }
-    // So has one about a team's secrets, of which each is whole by itself.
+    // An export of several secrets has one complete bundle per secret.
     let team = auditor.export("team", &["--secret", "other/*", "--secret", "prod/db"]);
     let text = fs::read_to_string(&team.path).expect("the bundle");
     assert_eq!(text.matches("conclave_audit_bundle").count(), 11);
@@ -191,7 +191,7 @@ async fn a_later_log_continues_an_earlier_checkpoint() {
     let times = auditor.export("times", &["--since", &time(since), "--until", &time(since + 1)]);
     assert_eq!(auditor.verify(&times, &[]), Vec::<String>::new());
     assert!(times.records().len() < later.records().len());
-    // Without the proof it is not believed, and another past neither.
+    // Verification fails without the consistency proof, and for a different history.
     let without = auditor.export("without", &[]);
     let faults = auditor.verify(&without, &option);
     assert_eq!(
@@ -224,7 +224,7 @@ async fn every_node_signs_and_a_majority_is_enough() {
     let without = auditor.export("without", &[]);
     assert_eq!(auditor.verify(&without, &[]), Vec::<String>::new());
 
-    // A wiped node has a new key, of which the others' signatures tell.
+    // A wiped node has a new key, which the other nodes' signatures attest.
     let data_dir = auditor.cluster.node(away).data_dir.clone();
     fs::remove_dir_all(data_dir).expect("the disk is wiped");
     auditor.cluster.spawn(away);
@@ -235,7 +235,7 @@ async fn every_node_signs_and_a_majority_is_enough() {
         }
     })
     .await;
-    // That it joined again by itself is recorded by whoever led then.
+    // The leader audits the automatic rejoin.
     let joined = format!("{} joined as member 4", names[away]);
     eventually(&joined, PATIENCE, async || {
         let operations = AuditListRequest {
@@ -254,7 +254,7 @@ async fn every_node_signs_and_a_majority_is_enough() {
     let text = fs::read_to_string(&since.path).expect("the bundle");
     assert!(text.contains(&format!("new audit key {new_key}")), "{new_key}");
 
-    // What it did not sign is not verified by its key.
+    // Its old key does not verify a checkpoint that it did not sign.
     let refused = auditor
         .cluster
         .run(&["audit", "verify", &without.name(), "--key", &old_key]);
@@ -272,7 +272,7 @@ async fn a_node_signs_no_other_history_than_its_own() {
     auditor.cluster.client().put("a", b"one").await.expect("a put");
     auditor.signed_by_all_but(&[]).await;
 
-    // Somebody puts yesterday's records back, and has others follow them.
+    // Roll the data back to an old copy, and append different entries.
     auditor.cluster.stop(0).await;
     let key = fs::read(data_dir.join("audit.key")).expect("the node's key");
     fs::remove_dir_all(&data_dir).expect("the disk is taken out");
@@ -301,7 +301,7 @@ async fn a_node_signs_no_other_history_than_its_own() {
     let metrics = metrics.text().await.expect("a text");
     assert!(!metrics.contains("conclave_audit_forks_total 0"), "{metrics}");
 
-    // With a new key it goes on, and who has the old one is not deceived.
+    // The node signs again with a new key, which a verifier with the old key rejects.
     fs::remove_file(data_dir.join("audit.key")).expect("the key is removed");
     auditor.signed_by_all_but(&[]).await;
     let bundle = auditor.export("new", &[]);
@@ -401,7 +401,7 @@ async fn an_archive_has_each_record_once_whatever_is_killed_and_pruned() {
         let (client, is_over) = (auditor.cluster.client(), is_over.clone());
         tokio::spawn(async move {
             while !is_over.load(Ordering::Relaxed) {
-                // While a leader is missing it may fail.
+                // A put may fail during an election.
                 let _ = client.put(&format!("writer/{writer}"), b"value").await;
             }
         })
@@ -453,7 +453,7 @@ async fn an_archive_has_each_record_once_whatever_is_killed_and_pruned() {
     let old_copy = auditor.cluster.path().join("old-copy");
     copy_directory(&folder, &old_copy);
 
-    // What is archived is pruned when there is no room, and the archive goes on.
+    // Archived entries are pruned at the size limit, and archiving continues.
     let limited = auditor
         .cluster
         .succeed(&["audit", "limit", "--bytes", "65536", "--yes"]);
@@ -486,7 +486,7 @@ async fn an_archive_has_each_record_once_whatever_is_killed_and_pruned() {
         "{said}"
     );
 
-    // A part that is missing is named.
+    // Verification reports the range of a missing bundle.
     let bundles = files(&folder, "bundle");
     let lost = Bundle::read(bundles[1].clone()).lines[0]["leaves"].clone();
     fs::remove_file(&bundles[1]).expect("it is removed");
@@ -498,7 +498,8 @@ async fn an_archive_has_each_record_once_whatever_is_killed_and_pruned() {
     );
 }
 
-/// Who can write into the folder gets nothing pruned that is in no bundle, and cannot take the last records away unseen.
+/// An attacker who can write to the archive directory cannot cause unarchived entries to be pruned, and
+/// cannot remove the last entries undetected.
 #[tokio::test]
 async fn what_lies_in_an_archive_is_not_believed() {
     let auditor = Auditor::with_history().await;
@@ -574,7 +575,7 @@ async fn what_was_pruned_is_told_from_what_was_left_out() {
     for _ in 0..250 {
         client.get("prod/db", None).await.expect("a get");
     }
-    // Nothing more is pruned, so that all is about one moment.
+    // Stop pruning, so that all the following exports see the same state.
     auditor
         .cluster
         .succeed(&["audit", "limit", "--bytes", "1000000", "--yes"]);
@@ -591,7 +592,7 @@ async fn what_was_pruned_is_told_from_what_was_left_out() {
         assert!(in_python(&about, &allowed) && !in_python(&about, &[]));
     }
 
-    // Of the time since then all is there.
+    // The range after the pruned entries is complete.
     let first = about.records()[0].clone();
     let since = time(first["time_ms"].as_u64().expect("a time"));
     let since = auditor.export("since", &["--secret", "prod/db", "--since", &since]);
@@ -612,7 +613,8 @@ async fn what_was_pruned_is_told_from_what_was_left_out() {
     }
 }
 
-/// The node that leads archives. One whose disk is not mounted begins no other archive, and another node goes on.
+/// The leader archives. If its archive disk is not mounted, it does not start a new archive, and another node
+/// takes over.
 #[tokio::test]
 async fn nodes_archive_by_themselves_and_take_over_from_each_other() {
     let shared = tempfile::tempdir().expect("a folder");
@@ -629,7 +631,7 @@ async fn nodes_archive_by_themselves_and_take_over_from_each_other() {
         eventually("the puts are archived", PATIENCE, async || {
             let bundles = files(&folder, "bundle").into_iter().map(Bundle::read);
             let records: Vec<Value> = bundles.flat_map(|bundle| bundle.records().to_vec()).collect();
-            // Nodes put records of their own.
+            // Exclude the puts that the nodes do themselves.
             let is_ours = |record: &&Value| {
                 let plain = record["opening"]["plain"].as_str();
                 record["action"] == "put" && plain.is_some_and(|plain| plain.contains("prod/db"))
@@ -672,7 +674,7 @@ async fn nodes_archive_by_themselves_and_take_over_from_each_other() {
 }
 
 impl Auditor {
-    /// A cluster whose nodes all have their keys.
+    /// Starts a cluster and waits until every node has an audit key.
     async fn new(nodes: usize) -> Self {
         Self::of(TestCluster::builder().nodes(nodes).start().await).await
     }
@@ -686,7 +688,7 @@ impl Auditor {
         auditor.keys = eventually("every node has a key", PATIENCE, async || {
             let keys = auditor.cluster.succeed(&["audit", "key"]);
             match keys.lines().count() {
-                // And the log's own.
+                // One key per node, plus the log's shared key.
                 count if count == nodes + 1 => Ok(keys.trim().to_owned()),
                 _ => Err(keys),
             }
@@ -695,7 +697,7 @@ impl Auditor {
         auditor
     }
 
-    /// A cluster in which something happened.
+    /// Starts a cluster and runs some operations.
     async fn with_history() -> Self {
         let auditor = Self::new(3).await;
         let client = auditor.cluster.client();
@@ -712,7 +714,7 @@ impl Auditor {
         auditor
     }
 
-    /// Checks that an archive has each record from the first on; answers how many.
+    /// Checks that an archive has every entry from the first one, and returns their number.
     fn verify_archive(&self, folder: &Path) -> u64 {
         assert_eq!(self.faults_of(folder, &[]), Vec::<String>::new());
         let mut next = 0;
@@ -726,7 +728,7 @@ impl Auditor {
         next
     }
 
-    /// Waits for a checkpoint that all nodes signed but these.
+    /// Waits for a checkpoint signed by all nodes except `away`.
     async fn signed_by_all_but(&self, away: &[&str]) {
         eventually("the nodes sign", PATIENCE, async || {
             let made = self.cluster.run(&["--json", "audit", "checkpoint"]);
@@ -743,7 +745,7 @@ impl Auditor {
         .await;
     }
 
-    /// The key that a node has now.
+    /// A node's current audit key.
     fn key_of(&self, node: &str) -> String {
         let keys = self.cluster.succeed(&["audit", "key"]);
         let key = keys.lines().find(|key| key.contains(&format!("/{node}+")));
@@ -758,12 +760,12 @@ impl Auditor {
         Bundle::read(path)
     }
 
-    /// What is wrong with it. The cluster is not asked.
+    /// Verifies a bundle offline, and returns the problems found.
     fn verify(&self, bundle: &Bundle, options: &[&str]) -> Vec<String> {
         self.faults_of(&bundle.path, options)
     }
 
-    /// Whether `docs/verify_audit.py` finds it whole, and what it says.
+    /// Runs `docs/verify_audit.py`. Returns whether it accepts the bundle, and its output.
     fn verify_in_python(&self, bundle: &Bundle) -> (bool, String) {
         self.verify_in_python_with(bundle, &[])
     }
@@ -825,7 +827,7 @@ impl Bundle {
     }
 }
 
-/// Files in a folder, which may not be there yet, by their ending and in order.
+/// The sorted files with this extension in a directory, which may not exist yet.
 fn files(folder: &Path, ending: &str) -> Vec<PathBuf> {
     let entries = fs::read_dir(folder).into_iter().flatten();
     let paths = entries.map(|entry| entry.expect("the folder can be read").path());
@@ -836,7 +838,7 @@ fn files(folder: &Path, ending: &str) -> Vec<PathBuf> {
     paths
 }
 
-/// As an option takes it.
+/// Formats a time for `--since` or `--until`.
 fn time(time_ms: u64) -> String {
     let time = jiff::Timestamp::from_millisecond(i64::try_from(time_ms).expect("a time"));
     time.expect("a time").to_string()

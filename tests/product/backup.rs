@@ -1,5 +1,5 @@
-//! A backup is taken while the cluster serves, told from a damaged one, and becomes a cluster; and the last node of a
-//! cluster goes on with all that it had.
+//! Backup and disaster recovery: taking a backup under load, detecting a corrupt one, restoring it, and
+//! recovering a cluster from its last node.
 
 use conclave_testkit::{PATIENCE, TestCluster, eventually, load::Load};
 use serde_json::Value;
@@ -12,7 +12,7 @@ use std::{
 #[tokio::test]
 async fn a_backup_taken_under_load_is_verified_and_restored() {
     let mut cluster = TestCluster::builder().start().await;
-    // The log's own. The nodes lose theirs below, with their disks.
+    // Use the log's shared key. The nodes lose their own keys below, with their disks.
     let keys = text(done(run(&cluster, &["audit", "key"]).await));
     let key = keys.lines().next().expect("the log's key");
     let file = |name: &str| {
@@ -39,7 +39,7 @@ async fn a_backup_taken_under_load_is_verified_and_restored() {
     load.wait_for_more(10).await;
     let mut ledger = load.stop().await;
     assert_eq!(ledger.failed, Vec::<String>::new(), "writes went on");
-    // Somebody is told of records that will be lost.
+    // A stream consumer receives entries that the restore will discard.
     fs::write(&place, "1\n").expect("a file");
     let told = text(done(
         run(&cluster, &follow("0s").each_ref().map(String::as_str)).await,
@@ -47,7 +47,7 @@ async fn a_backup_taken_under_load_is_verified_and_restored() {
     let lost = told.lines().last().expect("many records were told").to_owned();
     ledger.acknowledged.retain(|put| put.at < began);
 
-    // Nobody but the file is asked.
+    // Verification needs only the file.
     let verified = json(run(&cluster, &["--json", "backup", "verify", &backup, "--key", key]).await);
     assert_eq!(
         (&verified["digest"], &verified["signed"]),
@@ -108,7 +108,7 @@ async fn a_backup_taken_under_load_is_verified_and_restored() {
     );
     assert_ne!(restored["cluster_id"], taken["cluster_id"]);
 
-    // The same seal key opens it, and the audit goes on.
+    // The same seal key unseals the restored node, and the audit log continues.
     cluster.restart(0).await;
     ledger.assert_kept(&cluster.client_of(0)).await;
     wait_for_record(
@@ -119,7 +119,7 @@ async fn a_backup_taken_under_load_is_verified_and_restored() {
         ),
     )
     .await;
-    // And of all that came after the backup, under numbers of their own.
+    // The consumer then receives every entry after the backup, with the restored log's numbers.
     let told = text(done(
         run(&cluster, &follow("0s").each_ref().map(String::as_str)).await,
     ));
@@ -143,7 +143,7 @@ async fn a_backup_taken_under_load_is_verified_and_restored() {
         )
         .await,
     );
-    // Witnesses must not take it for a second history of the same log.
+    // The restored log has a new name, so that witnesses do not see a fork of the old one.
     let after = text(done(run(&cluster, &["audit", "checkpoint"]).await));
     let before = fs::read_to_string(&earlier).expect("a file");
     assert_ne!(after.lines().next(), before.lines().next());
@@ -174,7 +174,7 @@ async fn the_last_node_goes_on_and_no_other_comes_back_into_it() {
     let load = Load::start(&cluster, 4);
     load.wait_for_more(200).await;
     let ledger = load.stop().await;
-    // What was acknowledged is on the last one too.
+    // Make sure that the last node has every acknowledged write.
     cluster.wait_until_equal().await;
     for node in 0..3 {
         cluster.kill(node).await;
@@ -196,7 +196,7 @@ async fn the_last_node_goes_on_and_no_other_comes_back_into_it() {
     ledger.assert_kept(&cluster.client_of(2)).await;
     wait_for_record(&cluster, "recovery of cluster").await;
 
-    // One of the old ones, with its data.
+    // Start a node of the old cluster with its data.
     cluster.spawn(1);
     eventually("the old cluster's node is refused", PATIENCE, async || {
         let log = fs::read_to_string(&cluster.node(2).log).map_err(|error| error.to_string())?;
@@ -206,7 +206,7 @@ async fn the_last_node_goes_on_and_no_other_comes_back_into_it() {
     .await;
     let added = run(&cluster, &["cluster", "add", "node-2", "--wait-s", "1"]).await;
     assert!(!added.status.success(), "{added:?}");
-    // Empty it may come.
+    // With an empty data directory it can join.
     cluster.kill(1).await;
     fs::remove_dir_all(&cluster.node(1).data_dir).expect("the disk is wiped");
     cluster.spawn(1);
@@ -219,7 +219,8 @@ async fn the_last_node_goes_on_and_no_other_comes_back_into_it() {
     .await;
 }
 
-/// No file opens them: founding a cluster needs no keys, and the node waits for its people as after every start.
+/// Without a key file. Restore and recovery need no keys, and the node then waits to be unsealed as after any
+/// start.
 #[tokio::test]
 async fn shares_open_what_was_recovered_and_what_was_restored() {
     let mut cluster = TestCluster::builder().nodes(1).sealed_by_shares().launch();
@@ -257,7 +258,7 @@ async fn shares_open_what_was_recovered_and_what_was_restored() {
     assert_eq!(*value, b"in the backup");
 }
 
-/// How a cluster was founded is recorded once the node has keys.
+/// Waits for the audit entry of a restore or recovery, which is written once the node is unsealed.
 async fn wait_for_record(cluster: &TestCluster, detail: &str) {
     eventually("the founding is recorded", PATIENCE, async || {
         let listed = text(done(
@@ -269,7 +270,7 @@ async fn wait_for_record(cluster: &TestCluster, detail: &str) {
     .await;
 }
 
-/// Runs the command without holding up the test's own tasks.
+/// Runs the CLI without blocking the test's other tasks.
 async fn run(cluster: &TestCluster, arguments: &[&str]) -> Output {
     let mut command = tokio::process::Command::from(cluster.command());
     command.args(arguments).stdin(Stdio::null());

@@ -1,5 +1,5 @@
-//! What a node answers to requests that are wrong, from bad JSON to bad certificates: the status of
-//! the document, a message that names the problem, and a node that is none the worse for it.
+//! Malformed requests, from bad JSON to bad certificates. Each gets the documented status and a message that
+//! names the problem, and leaves the node unharmed.
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use conclave_pki::{Authority, AuthorityKind, ClientName, Issued, Validity};
@@ -93,7 +93,7 @@ async fn assert_harmless(scenario: impl AsyncFnOnce(&TestCluster, &Setec)) {
 
     scenario(&cluster, &setec).await;
 
-    // Nothing of it was worth a record, and the node is as it was.
+    // Nothing was audited, and the node is unchanged.
     let ours = recorded(&cluster).await - entries;
     assert_eq!(ours, 0, "malformed requests are not recorded");
     unharmed(&mut cluster, &setec).await;
@@ -180,7 +180,7 @@ async fn bodies(setec: &Setec) {
     ] {
         assert_refused(&setec.call(method, body).await, 400, named, body);
     }
-    // Bytes that are no UTF-8, in a name, in a field that nobody reads, and alone.
+    // Invalid UTF-8 in a name, in an ignored field, and as the whole body.
     for body in [
         &b"{\"Name\":\"ex\xff\xfeample\"}"[..],
         b"{\"Name\":\"example\",\"x\":\"\xc3\"}",
@@ -189,7 +189,7 @@ async fn bodies(setec: &Setec) {
         let answer = setec.call("get", body.to_vec()).await;
         assert_refused(&answer, 400, "UTF-8", "invalid UTF-8");
     }
-    // Depth without end, where a careless parser runs out of stack.
+    // Deep nesting, which would overflow a recursive parser's stack.
     let (open, close) = ("[".repeat(200_000), "]".repeat(200_000));
     let deep = format!(r#"{{"x":{open}1{close},"Name":""}}"#);
     assert_refused(&setec.call("get", deep).await, 400, "Name", "200,000 arrays");
@@ -231,7 +231,7 @@ async fn sizes(cluster: &TestCluster, setec: &Setec) {
         let answer = setec.json(method, body).await;
         assert_refused(&answer, 400, "1048577 bytes; at most 1048576", method);
     }
-    // Beyond the limit of bodies: refused on the announcement, or where the bytes pass it.
+    // An oversized body is rejected by its Content-Length, or as soon as the received bytes exceed the limit.
     let limit = 2 << 20;
     let announced = post("get", &format!("Content-Length: {}\r\n", limit + 1), b"");
     let (status, _, text) = exchange(cluster, &announced).await;
@@ -242,12 +242,12 @@ async fn sizes(cluster: &TestCluster, setec: &Setec) {
     chunked.extend_from_slice(b"\r\n1\r\nx");
     let (status, _, text) = exchange(cluster, &chunked).await;
     assert_eq!((status, text.contains("2097152 bytes")), (400, true), "{text}");
-    // Conclave's own API has a status for it.
+    // The native API responds with 413.
     let own = b"POST /conclave/v1/audit/list HTTP/1.1\r\nHost: localhost\r\nContent-Length: 99999999\r\n\r\n";
     let (status, _, text) = exchange(cluster, own).await;
     assert_eq!((status, text.contains("too_large")), (413, true), "{text}");
 
-    // Headers and paths.
+    // Oversized headers and paths.
     let header = post("get", &format!("X-Padding: {}\r\n", "x".repeat(64 << 10)), b"");
     assert_eq!(exchange(cluster, &header).await.0, 431);
     let path = format!(
@@ -330,7 +330,7 @@ async fn own_messages(setec: &Setec) {
 }
 
 async fn slow_and_half_sent_requests(cluster: &TestCluster) {
-    // A body that stops, and one that comes byte by byte.
+    // A body that stalls, and one that arrives byte by byte.
     let half = post("get", "Content-Length: 100\r\n", b"{\"Name\":");
     let (status, _, text) = exchange(cluster, &half).await;
     assert_eq!(
@@ -360,7 +360,7 @@ async fn slow_and_half_sent_requests(cluster: &TestCluster) {
     };
     assert_eq!(answer.expect("an answer").0, 408);
 
-    // Headers that stop or drip, and a connection that says nothing after an answer: closed.
+    // The node closes connections whose headers stall or trickle, and idle ones.
     for start in [
         &b"POST /api/get HT"[..],
         b"POST /api/get HTTP/1.1\r\nHost: local",
@@ -380,7 +380,7 @@ async fn slow_and_half_sent_requests(cluster: &TestCluster) {
         .expect("sent");
     assert_closes(idle).await;
 
-    // Callers that hang up in the middle.
+    // Clients that disconnect mid-request.
     for _ in 0..50 {
         let mut stream = connect(cluster, Some(&cluster.administrator()))
             .await
@@ -407,11 +407,11 @@ async fn what_is_no_http(cluster: &TestCluster) {
             String::from_utf8_lossy(request)
         );
     }
-    // Two lengths, as used to smuggle one request within another.
+    // Two Content-Length headers, as in request smuggling.
     let two =
         b"POST /api/get HTTP/1.1\r\nHost: localhost\r\nContent-Length: 2\r\nContent-Length: 4\r\n\r\n{}{}";
     assert_eq!(exchange(cluster, two).await.0, 400);
-    // HTTP/2 that is none.
+    // Invalid HTTP/2.
     let mut tls = cluster
         .settings(None)
         .tls()
@@ -429,7 +429,7 @@ async fn what_is_no_tls(cluster: &TestCluster) {
             .await
             .expect("a connection")
     };
-    // Plain HTTP is told so in plain HTTP.
+    // A plain HTTP request gets its error in plain HTTP.
     let mut plain = tcp().await;
     plain
         .write_all(b"POST /api/get HTTP/1.1\r\nHost: localhost\r\nContent-Length: 2\r\n\r\n{}")
@@ -437,7 +437,7 @@ async fn what_is_no_tls(cluster: &TestCluster) {
         .expect("sent");
     let (status, _, text) = read_answer(&mut plain).await.expect("an answer");
     assert_eq!((status, text.contains("use https")), (400, true), "{text}");
-    // Silence, half a handshake, and bytes of no protocol: closed.
+    // The node closes the connection after silence, a partial handshake or garbage.
     for start in [&b""[..], b"\x16\x03\x01\x02\x00\x01\x00", &[0x7f; 300]] {
         let mut stream = tcp().await;
         stream.write_all(start).await.expect("sent");
@@ -536,12 +536,12 @@ async fn certificates(cluster: &TestCluster) {
     ] {
         let error = match connect(cluster, Some(&identity)).await {
             Err(error) => error,
-            // In TLS 1.3 a client hears of it with the first bytes that it reads.
+            // In TLS 1.3 the client sees the alert on its first read.
             Ok(mut stream) => read_answer(&mut stream).await.expect_err(what),
         };
         assert!(error.to_string().contains(alert), "{what}: {error}");
     }
-    // A good one beside them.
+    // A valid certificate still works.
     let good = write(clients.issue_client(&app, Validity::days(1)).expect("issued"));
     let answer = Setec::new(cluster, Some(&good))
         .json("get", json!({"Name": "example"}))
@@ -555,7 +555,7 @@ async fn certificates(cluster: &TestCluster) {
     );
 }
 
-/// At the port where nodes call each other.
+/// Sends invalid traffic to the cluster port.
 async fn what_is_no_node(cluster: &TestCluster) {
     let node = cluster.node(0);
     let logged = || {
@@ -567,7 +567,7 @@ async fn what_is_no_node(cluster: &TestCluster) {
         let mut stream = TcpStream::connect(("127.0.0.1", node.ports.cluster))
             .await
             .expect("a connection");
-        // Every other one only looks whether somebody listens, as load balancers do.
+        // Every second connection only connects and closes, like a load balancer's TCP health check.
         if number % 2 == 0 {
             stream.write_all(b"GET / HTTP/1.1\r\n\r\n").await.expect("sent");
             assert_closes(stream).await;
@@ -602,7 +602,7 @@ async fn hosts_and_origins(cluster: &TestCluster) {
             "across sites",
         ),
     ] {
-        // On every route, and before anyone asks who calls; only how the node stands is told by any host's name.
+        // The check applies to every route, before authentication. Only health accepts any Host.
         for identity in [Some(&cluster.administrator()), None] {
             for start in [
                 "POST /api/get",
@@ -625,7 +625,7 @@ async fn hosts_and_origins(cluster: &TestCluster) {
                 assert!(text.contains(named), "{start} with {headers:?}: {text}");
             }
         }
-        // The listener of metrics is as strict.
+        // The metrics listener applies the same check.
         let mut metrics = TcpStream::connect(("127.0.0.1", cluster.node(0).ports.metrics))
             .await
             .expect("a connection");
@@ -634,7 +634,7 @@ async fn hosts_and_origins(cluster: &TestCluster) {
         let (found, _, text) = read_answer(&mut metrics).await.expect("an answer");
         assert_eq!(found, status, "metrics with {headers:?}: {text}");
     }
-    // The same site, and hosts that are the node's.
+    // Same-origin requests and the node's own host names are accepted.
     for headers in [
         format!("{local}Sec-Fetch-Site: same-origin\r\n"),
         "Host: 127.0.0.1:1\r\n".to_owned(),
@@ -645,7 +645,7 @@ async fn hosts_and_origins(cluster: &TestCluster) {
     }
 }
 
-/// It runs, has said nothing of a panic, holds no connection of those that misbehaved, and serves.
+/// Asserts that the node runs, logged no panic, leaked no connection, and serves requests.
 async fn unharmed(cluster: &mut TestCluster, setec: &Setec) {
     assert!(cluster.runs(0));
     let log = std::fs::read_to_string(&cluster.node(0).log).expect("the node's log");
@@ -677,7 +677,7 @@ async fn unharmed(cluster: &mut TestCluster, setec: &Setec) {
 /// The default is short. `CONCLAVE_HAMMER_SECONDS` lets the test span several windows in which denials are aggregated.
 const HAMMERED_S: u64 = 2;
 
-/// Between two calls of the one who may, who stays far below the rate.
+/// The pause between the authorized client's requests, which keeps it far below the rate limit.
 const AT_EASE: Duration = Duration::from_millis(20);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -685,7 +685,7 @@ async fn a_caller_without_rights_who_hammers_hurts_nobody() {
     let cluster = TestCluster::builder()
         .nodes(3)
         .production()
-        // So low that the intruder exceeds it.
+        // Low enough for the intruder to exceed.
         .setting("limits.requests_per_s_per_principal", "200")
         .grant("uri:app", &["get"], &["app/*"])
         .grant("uri:intruder", &["info"], &["elsewhere/*"])
@@ -706,7 +706,7 @@ async fn a_caller_without_rights_who_hammers_hurts_nobody() {
         tokio::spawn(async move {
             while !stop.load(Ordering::Relaxed) {
                 let request = caller.request("get").body(r#"{"Name":"app/key"}"#);
-                // However often: each refusal is answered, on connections that stay.
+                // Every rejected request gets a response, and the connection stays open.
                 let response = request.send().await.expect("an answer");
                 let status = response.status().as_u16();
                 let text = response.text().await;
@@ -748,7 +748,7 @@ async fn a_caller_without_rights_who_hammers_hurts_nobody() {
     let hammered_s = began.elapsed().as_secs();
     let [denied, limited, unknown] = [denied, limited, unknown].map(|count| count.load(Ordering::Relaxed));
 
-    // Few entries, with the right count, once the last window has ended.
+    // Once the last aggregation window ends, a few entries account for all denials.
     let records = eventually("all refusals are in the audit log", PATIENCE, async || {
         let request = AuditListRequest {
             principal: Some("uri:intruder".into()),
@@ -778,7 +778,8 @@ async fn a_caller_without_rights_who_hammers_hurts_nobody() {
         }
     })
     .await;
-    // Each node records ten, and once what is beyond, and once what is over the rate.
+    // Per window, each node writes ten entries, one aggregate for further denials and one for rate-limited
+    // requests.
     let windows = hammered_s / 10 + 2;
     let at_most = cluster.len() as u64 * windows * 12;
     assert!(records.len() as u64 <= at_most, "{} records", records.len());
@@ -787,10 +788,10 @@ async fn a_caller_without_rights_who_hammers_hurts_nobody() {
             (record.action.as_str(), record.outcome.as_str()),
             ("get", "denied")
         );
-        // What is over the rate is not looked at.
+        // Rate-limited requests are not parsed, so their entry names no secret.
         assert!(record.secret.as_deref() == Some("app/key") || record.detail.is_some());
     }
-    // Whoever is nobody writes nothing at all.
+    // Unauthenticated requests are not audited.
     let everyone = AuditListRequest {
         outcome: Some("denied".into()),
         limit: Some(1000),
@@ -805,7 +806,7 @@ async fn a_caller_without_rights_who_hammers_hurts_nobody() {
     assert!(page.records.iter().all(intruder_only), "{:#?}", page.records);
     let index_after = cluster.status(0).await.expect("a status").last_log_index;
     let entries = index_after.expect("a log") - index_before.expect("a log");
-    // The reads of the one who may, the refusals, our own looks, and the cluster's upkeep.
+    // The authorized reads, the denials, this test's queries, and the cluster's maintenance.
     let ours = calls + records.len() as u64 + 60 * 50;
     assert!(
         entries <= ours && entries < denied + limited + unknown + calls,
@@ -818,7 +819,7 @@ async fn a_caller_without_rights_who_hammers_hurts_nobody() {
     assert!(counted >= unknown as f64, "{counted} of {unknown}");
 }
 
-/// Short plain text that names the problem and repeats nothing of the request.
+/// Asserts a short plain-text error that names the problem and does not echo the request.
 #[track_caller]
 fn assert_refused(answer: &Answer, status: u16, named: &str, what: &str) {
     let text = answer.text();
@@ -831,7 +832,7 @@ fn assert_refused(answer: &Answer, status: u16, named: &str, what: &str) {
     );
 }
 
-/// A call's bytes with these headers and this body.
+/// Builds a raw setec request with these headers and this body.
 fn post(method: &str, headers: &str, body: &[u8]) -> Vec<u8> {
     let head = format!(
         "POST /api/{method} HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\n\
@@ -840,13 +841,13 @@ fn post(method: &str, headers: &str, body: &[u8]) -> Vec<u8> {
     [head.as_bytes(), body].concat()
 }
 
-/// Sends bytes as the administrator, on a connection of its own, and reads the answer.
+/// Sends raw bytes as the administrator on a new connection, and reads the response.
 async fn exchange(cluster: &TestCluster, request: &[u8]) -> (u16, String, String) {
     let stream = connect(cluster, Some(&cluster.administrator()))
         .await
         .expect("TLS");
     let (mut from, mut to) = tokio::io::split(stream);
-    // The node may answer, and close, before it was sent all.
+    // The node may respond and close before the whole request is sent.
     let sending = async {
         let _ = to.write_all(request).await;
         let _ = to.flush().await;
@@ -873,7 +874,7 @@ async fn connect_with(cluster: &TestCluster, tls: rustls::ClientConfig) -> io::R
     TlsConnector::from(Arc::new(tls)).connect(name, tcp).await
 }
 
-/// Reads one answer: status, headers in lower case, body.
+/// Reads one response: status, lower-cased headers, body.
 async fn read_answer(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<(u16, String, String)> {
     let mut bytes = Vec::new();
     let reading = async {
@@ -902,7 +903,7 @@ async fn read_answer(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<(u16, 
 async fn assert_closes(mut stream: impl AsyncRead + AsyncWrite + Unpin) {
     let closing = async {
         let mut bytes = [0; 1024];
-        // A reset closes as well.
+        // A reset also counts as closed.
         while !matches!(stream.read(&mut bytes).await, Ok(0) | Err(_)) {}
     };
     timeout(Duration::from_secs(20), closing)
@@ -910,7 +911,7 @@ async fn assert_closes(mut stream: impl AsyncRead + AsyncWrite + Unpin) {
         .expect("the node closes");
 }
 
-/// How many records there are of what the administrator did with secrets.
+/// The number of audit entries for the administrator's operations on secrets.
 async fn recorded(cluster: &TestCluster) -> usize {
     let request = AuditListRequest {
         principal: Some("uri:conclave-dev://client".into()),

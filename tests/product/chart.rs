@@ -1,4 +1,5 @@
-//! The Helm chart: Kubernetes takes what it renders, nodes take the configuration in it, and the leader is labelled.
+//! The Helm chart: its manifests are valid Kubernetes objects, nodes accept the configuration in them, and
+//! the leader's pod is labelled.
 
 use conclave_testkit::{
     PATIENCE, PROGRAM, TestCluster,
@@ -29,7 +30,7 @@ async fn kubernetes_takes_what_it_renders_and_nodes_their_configuration() {
     let tried = module.go(&environment, &["test", "-count=1", "./..."]).await;
     succeeded("the chart", &tried);
 
-    // As docs/deployment.md has people make them.
+    // Create the keys as docs/install.md describes.
     let program = Path::new(*PROGRAM).parent().expect("a folder");
     let path = env::join_paths(
         [program.to_owned()]
@@ -130,7 +131,7 @@ async fn the_pod_of_the_leader_has_its_label() {
         let label = timeout(PATIENCE, labels.recv()).await.expect("it is labelled");
         let wanted = format!(r#"{{"metadata":{{"labels":{{"conclave/role":"{role}"}}}}}}"#);
         assert_eq!(label, Some(wanted));
-        // Kubernetes ends it so, and would wait half a minute for one that does not listen.
+        // Kubernetes stops the sidecar with SIGTERM, and would wait 30 s if it ignored that.
         let process = Pid::from_raw(labelling.id() as i32).expect("it has a number");
         kill_process(process, Signal::TERM).expect("it is told");
         let ended = tokio::task::spawn_blocking(move || labelling.wait()).await;

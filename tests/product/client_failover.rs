@@ -1,5 +1,5 @@
-//! Which node the client asks next, and what it never sends twice. The nodes are scripts here: each
-//! answers what the test says, over real TLS.
+//! Client failover: which node the client tries next, and which requests it never retries. The nodes are
+//! mocks that send scripted responses over real TLS.
 
 use conclave_client::{Client, ClientError, Settings};
 use conclave_pki::{Authority, AuthorityKind, ClientName, Validity, write_certificate, write_private_key};
@@ -30,7 +30,7 @@ const UNKNOWN: &str =
 const BROKEN: &str = "HTTP/1.1 500 Internal Server Error|stored bytes are damaged";
 /// Reads the request and closes the connection.
 const HANGS_UP: &str = "";
-/// Reads the request and never answers.
+/// Reads the request and never responds.
 const SILENT: &str = "silent";
 
 #[tokio::test]
@@ -43,10 +43,10 @@ async fn a_node_that_is_down_or_sealed_is_passed_over() {
         Some(3)
     );
     assert_eq!((sealed.asked(), serving.asked()), (1, 1));
-    // The one that served is asked first from now on.
+    // The client now tries the node that responded first.
     assert!(client.get("a", None).await.is_ok());
     assert_eq!((sealed.asked(), serving.asked()), (1, 2));
-    // What must not be done twice is passed on too, for nothing was done.
+    // A non-idempotent request also fails over, because neither node executed it.
     let client = world.client(&[world.nobody().await, sealed.address, serving.address]);
     assert_eq!(client.create_version("a", 1, b"value").await, Ok(()));
 }
@@ -126,7 +126,7 @@ async fn when_nobody_serves_in_time_every_reason_is_given() {
         }
         other => panic!("{other:?}"),
     }
-    // Where one attempt may have succeeded, nothing else is claimed.
+    // If any attempt may have succeeded, the client reports the outcome as unknown.
     let unknown = world.node(UNKNOWN).await;
     let client = world
         .client(&[unknown.address, nobody])
@@ -167,7 +167,7 @@ async fn a_node_of_another_authority_gets_no_request() {
     assert_eq!(node.asked(), 0);
 }
 
-/// While the authority of clients is replaced, one node knows the new one, and another does not yet.
+/// During a client CA rotation, one node may trust the new CA while another does not yet.
 #[tokio::test]
 async fn a_certificate_is_given_up_only_where_every_node_refuses_it() {
     let world = World::new();
@@ -182,7 +182,7 @@ async fn a_certificate_is_given_up_only_where_every_node_refuses_it() {
         .err();
     assert!(matches!(refused, Some(ClientError::Denied(_))), "{refused:?}");
 
-    // The other one is away until the client has heard the refusal.
+    // The second node is down until the client has been rejected by the first.
     for is_stream in [false, true] {
         let refusing = world.node_that_refuses().await;
         let socket = TcpSocket::new_v4().expect("a socket");
@@ -209,7 +209,7 @@ async fn a_certificate_is_given_up_only_where_every_node_refuses_it() {
     }
 }
 
-/// An authority, and nodes with its certificates.
+/// A CA, and a factory of mock nodes with its certificates.
 struct World {
     folder: tempfile::TempDir,
     authority: Authority,
@@ -218,7 +218,7 @@ struct World {
 struct Node {
     address: SocketAddr,
     requests: Arc<AtomicUsize>,
-    /// Told when it refused a connection.
+    /// Notified when the node rejects a connection.
     refused: Arc<Notify>,
 }
 
@@ -237,7 +237,7 @@ impl World {
         self.client_with(addresses, None)
     }
 
-    /// One with a certificate.
+    /// A client with a certificate.
     fn known_client(&self, addresses: &[SocketAddr]) -> Client {
         let file = |name: &str| self.folder.path().join(name);
         let (certificate, key) = (file("client.pem"), file("client.key"));
@@ -266,24 +266,24 @@ impl World {
         Client::new(&settings).expect("a client")
     }
 
-    /// An address at which nobody listens.
+    /// An address with no listener.
     async fn nobody(&self) -> SocketAddr {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a listener");
         listener.local_addr().expect("an address")
     }
 
-    /// Answers every request with a status line and headers, `|`, and a body.
+    /// Starts a node that always sends `answer`: a status line and headers, then `|`, then the body.
     async fn node(&self, answer: &'static str) -> Node {
         self.node_that_says(vec![answer]).await
     }
 
-    /// Answers each request with the next of these, and all further ones with the last.
+    /// Starts a node that sends these responses in order, and then repeats the last.
     async fn node_that_says(&self, answers: Vec<&'static str>) -> Node {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a listener");
         self.serve(listener, self.acceptor(None), answers)
     }
 
-    /// Trusts only clients of an authority that nobody has.
+    /// Starts a node that trusts only an unrelated client CA.
     async fn node_that_refuses(&self) -> Node {
         let authority = Authority::generate(AuthorityKind::Clients, "test", Validity::days(1));
         let authority = authority.expect("an authority");
@@ -291,7 +291,7 @@ impl World {
         self.serve(listener, self.acceptor(Some(&authority)), vec![VALUE])
     }
 
-    /// TLS as a node has it. Without an authority of clients it does not ask for their certificates.
+    /// A node's TLS configuration. Without a client CA it requests no client certificate.
     fn acceptor(&self, clients: Option<&Authority>) -> TlsAcceptor {
         let issued = self
             .authority
@@ -364,7 +364,7 @@ impl Node {
     }
 }
 
-/// Reads one request to the end of its body; false at the end of the connection.
+/// Reads one whole request. Returns false if the connection is closed.
 async fn read_request(stream: &mut (impl AsyncReadExt + Unpin)) -> bool {
     let mut bytes = Vec::new();
     loop {

@@ -1,4 +1,4 @@
-//! The command's contract with people and scripts: bytes in, bytes out, exit codes.
+//! The CLI's contract with users and scripts: input, output and exit codes.
 
 use conclave_pki::{Authority, AuthorityKind, ClientName, Validity};
 use conclave_testkit::{Identity, PATIENCE, PROGRAM, TestCluster, eventually, setec::Setec};
@@ -10,7 +10,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-/// Each kind of request, in a closed loop and at a rate; what fails is told.
+/// `conclave bench` with each kind of request, closed-loop and at a fixed rate. It reports failed requests.
 #[tokio::test]
 async fn a_cluster_is_measured() {
     let cluster = TestCluster::builder().nodes(1).start().await;
@@ -51,7 +51,7 @@ async fn values_are_stored_and_printed_byte_for_byte() {
     let run = |arguments: &[&str], input: &[u8]| run(cluster.command(), arguments, input);
     let value = b"\x00binary\r\nwith a newline at the end\n\xff";
 
-    // In by standard input or file, out into a pipe: the same bytes.
+    // A value from standard input or a file comes out of a pipe unchanged.
     let put = succeed(run(&["put", "shared/a", "--json"], value));
     assert_eq!(json_of(&put), json!({"name": "shared/a", "version": 1}));
     assert_eq!(succeed(run(&["get", "shared/a"], b"")).stdout, value);
@@ -88,7 +88,7 @@ async fn values_are_stored_and_printed_byte_for_byte() {
     assert_eq!(code(&run(&["get", "shared/a"], b"")), 3);
 }
 
-/// Starts a node at which `shared/a` has the versions 1, 2 and 7, and `uri:reader` may get `shared/*`.
+/// Starts a node on which `shared/a` has versions 1, 2 and 7, and `uri:reader` may get `shared/*`.
 async fn start_with_secret() -> TestCluster {
     let cluster = TestCluster::builder()
         .nodes(1)
@@ -241,7 +241,7 @@ async fn audit_list_shows_who_did_what_and_what_was_denied() {
     );
     let table = String::from_utf8(succeed(run(&["audit", "list"], b"")).stdout).expect("text");
     assert!(table.starts_with("TIME"), "{table}");
-    // Programs get the next page's cursor as the last line.
+    // With `--json`, the last line has the next page's cursor.
     let puts = ["audit", "list", "--action", "put", "--limit", "1"];
     let page = succeed(run(&[&puts[..], &["--json"]].concat(), b""));
     let lines: Vec<&str> = std::str::from_utf8(&page.stdout).expect("text").lines().collect();
@@ -279,7 +279,8 @@ async fn operator_commands_cover_every_node() {
     cluster.wait_until_another_leads(before).await;
 }
 
-/// What is no regular file is written to, and stays what it is; standard output gets the file and nothing else.
+/// An output path that is not a regular file is written to, not replaced. Standard output gets only the
+/// file's content.
 #[tokio::test]
 async fn files_are_written_into_pipes_and_devices() {
     let cluster = TestCluster::builder().nodes(1).start().await;
@@ -316,7 +317,7 @@ async fn files_are_written_into_pipes_and_devices() {
     assert_eq!(succeed(key.expect("it runs")).stdout.len(), 32);
     assert!(!folder.join("-").exists());
     assert!(std::fs::symlink_metadata(&link).expect("a link").is_symlink());
-    // Into a file of the shell, after what is there.
+    // Output to a shell redirection is appended to what the file already has.
     let program = *PROGRAM;
     let script = format!("(echo begins; {program} backup /dev/stdout; echo ends) >> appended");
     let mut shell = Command::new("sh");
@@ -335,7 +336,7 @@ async fn files_are_written_into_pipes_and_devices() {
     verified("backup", backup.strip_suffix(b"ends\n").expect("what came after"));
 }
 
-/// An empty value may be meant, and may come of a command that failed.
+/// An empty value may be intended, or may come from a failed command in a pipeline.
 #[tokio::test]
 async fn an_empty_value_is_stored_and_told_of() {
     let cluster = TestCluster::builder().nodes(1).start().await;
@@ -354,7 +355,7 @@ async fn an_empty_value_is_stored_and_told_of() {
     }
 }
 
-/// Two names that look alike are not made any more, and programs can read the old ones.
+/// New names cannot contain invisible characters, but scripts can still read such names from the output.
 #[tokio::test]
 async fn no_new_name_looks_like_another() {
     let cluster = TestCluster::builder().nodes(1).start().await;
@@ -369,7 +370,7 @@ async fn no_new_name_looks_like_another() {
         succeed(run(cluster.command(), &["delete", name, "--yes"], b""));
     }
     let list = ["audit", "list", "--limit", "0"];
-    // Who reads a pipe gets the name, and can ask for it.
+    // Piped output has the exact name, so a script can request it.
     let table = cluster.succeed(&list);
     assert!(table.contains("prod/pass\u{200b}word"), "{table}");
     let lines = cluster.succeed(&[&list[..], &["--json"]].concat());
@@ -382,7 +383,7 @@ async fn no_new_name_looks_like_another() {
     );
 }
 
-/// Keys and values are in its memory.
+/// The CLI's memory holds keys and values.
 #[tokio::test]
 async fn a_command_leaves_no_core_dump() {
     let cluster = TestCluster::builder().nodes(1).start().await;
@@ -400,7 +401,7 @@ async fn a_command_leaves_no_core_dump() {
         .kill_on_drop(true)
         .spawn()
         .expect("it starts");
-    // It runs once it prints its headings.
+    // The process has started once it prints the table header.
     let mut first = [0];
     let output = following.stdout.as_mut().expect("piped");
     tokio::io::AsyncReadExt::read_exact(output, &mut first)
@@ -413,8 +414,8 @@ async fn a_command_leaves_no_core_dump() {
     assert_eq!(of_core[4..6], ["0", "0"]);
 }
 
-/// From the configuration to the answer: at the limit of the audit log no value leaves any more, and
-/// all else goes on.
+/// With `refuse-disclosures`, secret reads fail at the audit log's size limit, and all other operations
+/// continue.
 #[tokio::test]
 async fn a_full_audit_log_refuses_disclosures_where_that_was_chosen() {
     let cluster = TestCluster::builder()
@@ -462,7 +463,7 @@ async fn a_full_audit_log_refuses_disclosures_where_that_was_chosen() {
     assert_eq!(asked.stdout, raised.stdout);
 }
 
-/// JSON into a file, for people on request.
+/// Logs to a file are JSON, unless the human-readable format is configured.
 #[tokio::test]
 async fn logs_are_json_lines_unless_told_otherwise() {
     for (format, expected) in [("auto", true), ("human", false)] {
@@ -544,7 +545,7 @@ key_file = "seal.key"
     );
 }
 
-/// What a container's health check relies on.
+/// Container health checks rely on this.
 #[tokio::test]
 async fn health_needs_no_certificate_and_fails_where_a_node_does_not_serve() {
     let mut cluster = TestCluster::builder().nodes(3).start().await;
@@ -554,7 +555,7 @@ async fn health_needs_no_certificate_and_fails_where_a_node_does_not_serve() {
     assert_eq!(states.lines().count(), 3, "{states}");
     assert_eq!(states.matches(r#""state":"leader""#).count(), 1, "{states}");
 
-    // Who shows one that is refused is told so, and not that nobody answers.
+    // A rejected certificate is reported as such, not as an unreachable node.
     let folder = tempfile::tempdir().expect("a temporary folder");
     let expired = expired_identity(&cluster, folder.path());
     let refused = |cluster: &TestCluster| run(cluster.command_as(Some(&expired)), &["health"], b"");
@@ -577,7 +578,7 @@ async fn health_needs_no_certificate_and_fails_where_a_node_does_not_serve() {
     }
 }
 
-/// A client certificate that ended an hour ago.
+/// A client certificate that expired an hour ago.
 fn expired_identity(cluster: &TestCluster, folder: &Path) -> Identity {
     let hour = Duration::from_secs(3600);
     let now = SystemTime::now();

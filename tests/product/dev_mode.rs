@@ -1,4 +1,4 @@
-//! `conclave dev` as programs use it: what it prints, what it starts, how it ends.
+//! `conclave dev` as scripts use it: its output, the processes that it starts, and how it stops.
 
 use conclave_client::{Client, Settings};
 use conclave_dev::{Announcement, PortChoice, Ports};
@@ -31,7 +31,7 @@ async fn programs_get_a_cluster_and_leave_nothing_behind() {
         0o700
     );
 
-    // It serves, with and without the certificate.
+    // The cluster serves clients with and without a certificate.
     for identity in [
         Some((announcement.client_cert.clone(), announcement.client_key.clone())),
         None,
@@ -58,7 +58,7 @@ async fn programs_get_a_cluster_and_leave_nothing_behind() {
     let api_key = api_key(&announcement);
     assert!(api_key.starts_with("tskey-api-"));
 
-    // A second one in the same folder is refused.
+    // A second `conclave dev` in the same directory fails.
     let second = BlockingCommand::new(*PROGRAM)
         .arg("dev")
         .arg("--data-dir")
@@ -71,13 +71,13 @@ async fn programs_get_a_cluster_and_leave_nothing_behind() {
         "{second:?}"
     );
 
-    // A killed node stays down, the message names the command that starts it again, and it does.
+    // A killed node stays down. The message gives a working command to restart it.
     let killed = &announcement.nodes[1];
     kill_process(pid(killed.pid), Signal::KILL).expect("the node runs");
     let message = dev.error_line_with("server --config").await;
     let config = killed.config.to_string_lossy();
     assert!(message.contains(&*config), "{message}");
-    // As a person would, from the folder.
+    // Run it from the cluster's directory, as a user would.
     let config = killed.config.strip_prefix(&folder).expect("it lies there");
     let mut restarted = Command::new(*PROGRAM)
         .args(["server", "--config"])
@@ -100,7 +100,7 @@ async fn programs_get_a_cluster_and_leave_nothing_behind() {
     .await;
     assert!(one.get("dev/name", None).await.is_ok());
 
-    // Ctrl-C stops the rest, and that one too.
+    // Ctrl-C stops all nodes, including the restarted one.
     dev.interrupt().await;
     let ended = tokio::time::timeout(PATIENCE, restarted.wait())
         .await
@@ -119,7 +119,7 @@ async fn programs_get_a_cluster_and_leave_nothing_behind() {
         "dev.json says that something runs"
     );
 
-    // Started again, it is the same cluster, also on other ports; --fresh makes another one.
+    // A restart resumes the same cluster, even on other ports. `--fresh` creates a new one.
     let held = Ports::choose(PortChoice::Free, 12).expect("free ports");
     let base = held.nodes()[0].api;
     let mut dev = Dev::start(&folder, &["--port-base", &base.to_string()]);
@@ -153,7 +153,7 @@ async fn programs_get_a_cluster_and_leave_nothing_behind() {
     dev.interrupt().await;
 }
 
-/// The key for Tailscale's API, which nobody else reads.
+/// Reads the Tailscale API key, and checks that its file is private.
 fn api_key(announcement: &Announcement) -> String {
     let file = announcement.api_key_file.as_ref().expect("a key");
     let mode = fs::metadata(file).expect("the key's file").permissions().mode();
@@ -161,14 +161,14 @@ fn api_key(announcement: &Announcement) -> String {
     fs::read_to_string(file).expect("the key's file")
 }
 
-/// Far more than it takes, and less than it took while nodes waited for others that had stopped.
+/// Far longer than a shutdown takes, but shorter than if nodes waited for peers that have already stopped.
 const QUICK: Duration = Duration::from_secs(4);
 
 #[tokio::test]
 async fn ctrl_c_is_quick_and_no_node_complains() {
     let outer = tempfile::tempdir().expect("a temporary folder");
     let folder = outer.path().join("dev");
-    // It depends on which node is the first to go.
+    // Repeat, because the behaviour depends on which node stops first.
     for _ in 0..4 {
         let mut dev = Dev::start(&folder, &[]);
         dev.line().await;

@@ -1,4 +1,4 @@
-//! The first thing that a user tries: three nodes, a handful of secrets, and the leader killed.
+//! A smoke test of what a new user tries first: three nodes, a few secrets, and killing the leader.
 
 use conclave_client::ClientError;
 use conclave_proto::messages::AuditListRequest;
@@ -38,7 +38,7 @@ async fn secrets_survive_the_leader() {
         Some(ClientError::NotFound(_))
     ));
 
-    // The leader dies; the next command works, and nothing is lost.
+    // After the leader is killed, the next request succeeds and nothing is lost.
     let leader = cluster.leader().await;
     cluster.kill(leader).await;
     let killed = Instant::now();
@@ -53,7 +53,7 @@ async fn secrets_survive_the_leader() {
     );
     assert_eq!(value(&client, "app/after", None).await, (b"third".to_vec(), 1));
 
-    // It comes back and has everything.
+    // The restarted node catches up.
     cluster.restart(leader).await;
     assert_eq!(
         value(&cluster.client_of(leader), "app/after", None).await,
@@ -61,7 +61,7 @@ async fn secrets_survive_the_leader() {
     );
     cluster.wait_until_equal().await;
 
-    // Who read what, and what was not there.
+    // The audit log shows who read what, including reads of missing secrets.
     let records = client
         .audit_list(&AuditListRequest::default())
         .await

@@ -1,5 +1,5 @@
-//! Moving in with what is deleted on a Vault: `conclave import vault --undelete` takes the values too, and leaves it deleted there,
-//! also after an import that was killed while it was not.
+//! `conclave import vault --undelete`, which copies the values of deleted versions. They end up deleted on
+//! the source again, even if the import is killed while one is undeleted.
 
 use conclave_testkit::{
     PATIENCE, TestCluster, eventually,
@@ -27,7 +27,7 @@ async fn what_is_deleted_there_is_deleted_here_and_can_be_undeleted() {
         output.expect("it runs")
     };
 
-    // Who may not delete it again undeletes nothing.
+    // A token that cannot delete a version again undeletes nothing.
     there.now().may_delete = false;
     let refused = import(&undelete).await;
     assert_eq!(refused.status.code(), Some(5), "{refused:?}");
@@ -35,7 +35,7 @@ async fn what_is_deleted_there_is_deleted_here_and_can_be_undeleted() {
     assert!(there.now().undeleted.is_empty());
     there.now().may_delete = true;
 
-    // Killed while it is undeleted.
+    // Kill the import while a version is undeleted.
     there.now().is_silent = true;
     let mut killed = there.import(&cluster, &undelete).spawn().expect("it starts");
     eventually("it is undeleted", PATIENCE, async || {
@@ -70,7 +70,7 @@ async fn what_is_deleted_there_is_deleted_here_and_can_be_undeleted() {
         );
     }
 
-    // What is here is not read again.
+    // Versions that were already copied are not read again.
     let undeleted = there.now().undeleted.clone();
     let again = import(&undelete).await;
     assert_eq!(outcome(&again, "a")["outcome"], "alike");
@@ -86,7 +86,7 @@ async fn what_is_deleted_there_is_deleted_here_and_can_be_undeleted() {
         assert_eq!(found.json()["data"]["data"], json!({"n": version}));
     }
 
-    // Without the option only its number comes, and that is said, before it is done too.
+    // Without the option only the version numbers are copied. The report says so, also in a dry run.
     for more in [&["--to", "other", "--dry-run"][..], &["--to", "other"]] {
         let without = import(more).await;
         assert!(without.status.success(), "{without:?}");
@@ -103,7 +103,7 @@ async fn only_what_is_wanted_is_undeleted_and_nothing_stays_so_without_a_word() 
     let notes = cluster.path().join("undeleted");
     let undelete = ["--undelete", notes.to_str().expect("a path in UTF-8")];
 
-    // The server fails while one is undeleted, and has not recovered when the next import begins.
+    // The source fails while a version is undeleted, and has not recovered when the next import starts.
     there.now().fails_while_open = true;
     for _ in 0..2 {
         let mut import = there.import(&cluster, &undelete);
@@ -116,7 +116,7 @@ async fn only_what_is_wanted_is_undeleted_and_nothing_stays_so_without_a_word() 
     }
     there.now().fails_while_open = false;
 
-    // What became of another secret cannot be printed while one is undeleted.
+    // Printing another secret's result fails while a version is undeleted.
     there.now().other = Other::Listed;
     let full = File::options().write(true).open("/dev/full").expect("a device");
     let unprinted = there.import(&cluster, &undelete).stdout(full).status().await;
@@ -125,7 +125,7 @@ async fn only_what_is_wanted_is_undeleted_and_nothing_stays_so_without_a_word() 
     assert_eq!(there.now().open, None);
     assert_eq!(fs::read_dir(&notes).expect("a folder").count(), 0);
 
-    // Of more than the cluster makes at once each is undeleted once, and none that is here already.
+    // With more versions than fit in one request, each is undeleted once, and none that was already copied.
     let import = async || {
         let moved = there.import(&cluster, &undelete).output().await.expect("it runs");
         assert!(moved.status.success(), "{moved:?}");
@@ -138,27 +138,27 @@ async fn only_what_is_wanted_is_undeleted_and_nothing_stays_so_without_a_word() 
     assert_eq!(there.now().open, None);
 }
 
-/// A server of Vault's kind with one secret, of whose three versions the second alone is not deleted.
+/// A mock Vault with one secret. Of its three versions, only the second is not deleted.
 struct There {
     server: StandIn,
     does: Arc<Mutex<Does>>,
 }
 
 struct Does {
-    /// The newest is among them.
+    /// The deleted versions, which include the newest.
     deleted: BTreeSet<u32>,
-    /// The one of them that is undeleted now.
+    /// The version that is temporarily undeleted.
     open: Option<u32>,
     may_delete: bool,
-    /// Whoever asks for a value waits.
+    /// Whether reads of a value hang.
     is_silent: bool,
     fails_while_open: bool,
     other: Other,
-    /// All that ever were.
+    /// Every version that has been undeleted.
     undeleted: Vec<u32>,
 }
 
-/// Another secret, of which the caller hears that it is gone while a version of the first is undeleted.
+/// The state of a second secret, which the mock reports as gone while a version of the first is undeleted.
 #[derive(Clone, Copy, PartialEq, Debug)]
 enum Other {
     None,
@@ -236,7 +236,7 @@ impl Does {
         json!({"created_time": created_time, "deletion_time": deletion_time, "destroyed": false})
     }
 
-    /// `None`: it says nothing.
+    /// Returns `None` to send no response.
     fn answer(&mut self, question: &Question) -> Option<Reply> {
         let data = |data: Value| Some(Reply::of(json!({"data": data})));
         let busy = || Some(Reply::with(503, json!({"errors": ["not now"]})));

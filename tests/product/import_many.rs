@@ -1,4 +1,4 @@
-//! Moving in with many secrets: from a server of Vault's kind that makes up as many as it is asked for.
+//! Importing many secrets from a mock Vault that generates them on demand.
 
 use conclave_testkit::{
     TestCluster,
@@ -21,7 +21,7 @@ use std::{
 };
 use tokio::{process::Child, time::interval};
 
-/// Names are listed while others are copied, a few folders ahead: all at once would be a matter of how many there are.
+/// Listing runs only a few directories ahead of copying, so memory does not grow with the number of secrets.
 #[tokio::test]
 async fn a_large_store_is_never_in_memory_whole() {
     const SECRETS: usize = 8_000;
@@ -32,12 +32,13 @@ async fn a_large_store_is_never_in_memory_whole() {
     assert_eq!(summary["copied_versions"], SECRETS, "{summary}");
     let ahead = many.asked.ahead.load(SeqCst);
     assert!((1..SECRETS / 2).contains(&ahead), "{ahead}");
-    // In all of this each was asked for once.
+    // Each secret was requested exactly once.
     assert_eq!(many.asked.secrets.load(SeqCst), SECRETS);
     assert_eq!(many.asked.values.load(SeqCst), 0);
 }
 
-/// Nobody knows how large a value is before it is read: until then there is room for 64, however many are copied at a time.
+/// A value's size is unknown until it is read, so the memory budget allows 64 concurrent reads whatever the
+/// concurrency.
 #[tokio::test]
 async fn values_of_a_store_without_versions_wait_for_room() {
     let cluster = TestCluster::builder().nodes(1).start().await;
@@ -74,8 +75,9 @@ async fn values_of_a_store_without_versions_wait_for_room() {
     assert!((1..=64).contains(&values), "{values}");
 }
 
-/// How fast a store moves, and what the command takes of memory:
-/// `CONCLAVE_IMPORT_SECRETS=1000000 make test TEST="--test product import_many::figures -- --ignored --nocapture"`
+/// Measures the import's throughput and memory:
+/// `CONCLAVE_IMPORT_SECRETS=1000000 make test TEST="--test product import_many::figures -- --ignored
+/// --nocapture"`
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "it measures, which takes a machine that does nothing else"]
 async fn figures() {
@@ -98,23 +100,23 @@ async fn figures() {
     }
 }
 
-/// The server.
+/// The mock Vault.
 struct Many {
     server: StandIn,
     asked: Arc<Asked>,
 }
 
-/// What it was asked for.
+/// Counters of the mock's requests.
 #[derive(Default)]
 struct Asked {
     names: AtomicUsize,
     secrets: AtomicUsize,
     values: AtomicUsize,
-    /// The most names that somebody knew of whose secrets were not asked for yet.
+    /// The largest number of names that were listed but not yet requested.
     ahead: AtomicUsize,
 }
 
-/// Secrets in each folder.
+/// The number of secrets per directory.
 const IN_FOLDER: usize = 100;
 
 impl Many {
@@ -191,7 +193,7 @@ impl Asked {
     }
 }
 
-/// As OpenBao gives them.
+/// Paginates names as OpenBao does.
 fn page(mut names: Vec<String>, query: &str) -> Vec<String> {
     let said = |key: &str| query.split('&').find_map(|pair| pair.strip_prefix(key));
     let after = said("after=").unwrap_or_default().replace("%2F", "/");
@@ -202,7 +204,7 @@ fn page(mut names: Vec<String>, query: &str) -> Vec<String> {
     names
 }
 
-/// Runs a command to its end. Answers what it said, and the most memory that it had, in KiB.
+/// Runs a command to completion. Returns its output and its peak memory in KiB.
 async fn watched(mut command: tokio::process::Command, told: &Path) -> (Output, u64) {
     let file = File::create(told).expect("a new file");
     let mut process: Child = command.stdout(file).spawn().expect("it starts");

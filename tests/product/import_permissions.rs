@@ -1,4 +1,5 @@
-//! `conclave import vault` gives no role more permissions, names what it leaves behind, and outlasts a busy source.
+//! `conclave import vault` gives no role more permissions, reports what it skips, and tolerates a busy
+//! source.
 
 use crate::import_vault::run;
 use conclave_testkit::{
@@ -138,7 +139,7 @@ async fn no_role_gains_a_permission_and_everything_left_behind_is_named() {
     }
     assert!(may_read(&here, "shop", "app/live").await);
 
-    // A token that cannot look up entities is told so, and a templated deny still keeps its role out.
+    // The report says if the token cannot look up entities. A role with a templated deny is still skipped.
     let limited = r#"path "*" { capabilities = ["read", "list"] }"#;
     there.policy("limited", limited).await;
     let (limited, _) = there.create(json!({"policies": ["limited"]})).await;
@@ -214,7 +215,7 @@ async fn transient_errors_a_rate_limit_and_empty_lists_do_not_stop_it() {
             "secret/metadata/" => {
                 data(json!({"keys": (0..SECRETS).map(|number| format!("s{number}")).collect::<Vec<_>>()}))
             }
-            // Vault answers so where it warns about the parameter `limit`.
+            // Vault responds like this when it warns about the `limit` parameter.
             _ if query.contains("limit=") => data(json!({})),
             _ if path.starts_with("secret/metadata/") => {
                 data(json!({"current_version": 1, "versions": {"1": version}}))

@@ -1,5 +1,5 @@
-//! Moving from Scaleway's Secret Manager: `conclave import scaleway` against another cluster, which speaks the same API, and against
-//! a service that does what Conclave does not: it is down, says nothing, hangs up, or forbids in the middle what it allowed.
+//! `conclave import scaleway`. The source is another Conclave cluster, or a mock service that is down, hangs,
+//! disconnects or starts denying requests midway.
 
 use crate::bridges::server::Port;
 use conclave_testkit::{
@@ -71,7 +71,7 @@ async fn a_project_moves_with_its_history() {
         outcome(&moved, "app/api"),
         json!({"name": "app/api", "versions": [1, 2, 3], "only_numbers": [1, 3], "outcome": "copied"})
     );
-    // It was not read, and can be there.
+    // The single-access version was not read, so it is still readable at the source.
     assert_eq!(outcome(&moved, "once")["only_numbers"], json!([1]));
     assert_eq!(there.data(id(&once), "1").await, b"read once");
 
@@ -99,7 +99,7 @@ async fn a_project_moves_with_its_history() {
     let value = new.client().get("app/api", None).await.expect("a value");
     assert_eq!((value.version, &value.value[..]), (2, HIDDEN));
 
-    // Again: all is alike, but for what came since.
+    // A second import copies only what is new.
     there.add(api, b"four").await;
     let again = import(project, &["--json"]).await;
     assert!(again.status.success(), "{again:?}");
@@ -108,7 +108,7 @@ async fn a_project_moves_with_its_history() {
     assert!(printed(&again).contains("removed or renamed there"), "{again:?}");
     assert_eq!(here.data(id(api_here), "latest").await, b"four");
 
-    // A version's description follows, until somebody gives it another here.
+    // A version's description follows the source until it is changed at the destination.
     let [second, second_here] = [api, id(api_here)].map(|id| format!("secrets/{id}/versions/2"));
     let described = async || here.get(&second_here).await.expect(200).json()["description"].clone();
     there
@@ -132,7 +132,7 @@ async fn a_project_moves_with_its_history() {
         .await
         .expect(200);
 
-    // One version after the other is disabled there, the newest first, until none can be read. Then one is enabled again.
+    // Disable the source's versions one by one, newest first, until none is readable. Then enable one again.
     let switch = async |version: u32, verb: &str| {
         let path = format!("secrets/{api}/versions/{version}/{verb}");
         there.post(&path, json!({})).await.expect(200);
@@ -161,14 +161,14 @@ async fn a_project_moves_with_its_history() {
 }
 
 async fn lists_that_change_between_their_pages_are_no_success(new: &TestCluster) {
-    /// What happens to a list once a page of it was given.
+    /// A change to a list after one of its pages was served.
     type Change = fn(&mut Vec<u32>);
     #[derive(Default)]
     struct List {
         numbers: Vec<u32>,
         change: Option<Change>,
     }
-    // Of secrets, and of the versions of the last of them.
+    // The list of secrets, and the list of the last secret's versions.
     let lists = Arc::new(Mutex::new([List::default(), List::default()]));
     let listed = lists.clone();
     let service = StandIn::start(move |question: Question| {
@@ -250,11 +250,11 @@ async fn what_the_service_does_ends_in_words_and_is_gone_on_with(new: &TestClust
             "{ended:?}"
         );
     }
-    // Of three it has told the versions, and of two the values.
+    // The source has listed the versions of three secrets, and returned the values of two.
     let cut_off = import(6, Then::HangsUp).await;
     assert_eq!(cut_off.status.code(), Some(6), "{cut_off:?}");
     assert_eq!(here().await, 2);
-    // What is here already is not read again, so that it gets farther.
+    // Secrets that were already copied are not read again, so the import gets further.
     let forbidden = import(6, Then::Forbids).await;
     assert_eq!(forbidden.status.code(), Some(4), "{forbidden:?}");
     for (name, expected) in [
@@ -270,7 +270,8 @@ async fn what_the_service_does_ends_in_words_and_is_gone_on_with(new: &TestClust
     assert_eq!(here().await, Service::SECRETS);
 }
 
-/// Answers as Scaleway's does, as far as an import asks it, and after so many answers does something else. It ends when dropped.
+/// A mock of the Scaleway routes that an import uses, which misbehaves after a set number of responses. It
+/// stops when dropped.
 struct Service {
     address: String,
     does: Arc<Mutex<(usize, Then)>>,
@@ -347,7 +348,7 @@ fn said(status: u16, body: &Value) -> Response<Full<Bytes>> {
         .expect("a response")
 }
 
-/// Runs the command against a service, whose certificate has the authority of this cluster.
+/// Runs the import from a service whose certificate is from the CA of `trusted`.
 async fn run(new: &TestCluster, address: &str, trusted: &TestCluster, key: &str, more: &[&str]) -> Output {
     let file = new.path().join("key");
     fs::write(&file, key).expect("the key is written");

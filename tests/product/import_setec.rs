@@ -1,4 +1,4 @@
-//! Moving from setec: `conclave import setec` against setec's own server, unmodified.
+//! `conclave import setec` from the real, unmodified setec server.
 
 use conclave_client::{Client, ClientError, SecretInfo, Settings};
 use conclave_testkit::{
@@ -39,7 +39,7 @@ async fn every_version_moves_under_its_number() {
     let setec = SetecServer::start(&cluster, &program, &rights).await;
     let (old, new) = (setec.client(&cluster), cluster.client());
 
-    // Versions 1 to 4 of which 3 was deleted, and the first is active; one high number; an empty value.
+    // Three secrets: versions 1 to 4 with 3 deleted and 1 active; a high version number; an empty value.
     for version in 1..=4_u8 {
         old.put("app/gaps", &[version]).await.expect("a put");
     }
@@ -50,7 +50,7 @@ async fn every_version_moves_under_its_number() {
     old.put("app/empty", b"").await.expect("a put");
     let there = old.list().await.expect("a list");
 
-    // Nothing is done without being asked to, and what is to be done is said.
+    // A dry run reports the plan and changes nothing.
     let mover = cluster.identity("uri:mover");
     let tried = setec.import(&cluster, &mover, &["--dry-run"]);
     assert!(tried.status.success(), "{tried:?}");
@@ -68,11 +68,11 @@ async fn every_version_moves_under_its_number() {
         json!({"name": "app/gaps", "versions": [1, 2, 4], "outcome": "copied"})
     );
     assert_eq!(lines[3]["copied_versions"], 5);
-    // Numbers go on where they were.
+    // Version numbers continue from the source's.
     assert_eq!(new.put("app/gaps", b"new").await, Ok(5));
     new.delete_version("app/gaps", 5).await.expect("a deletion");
 
-    // Again: all is alike. What came since is added, and does not become active.
+    // A second import finds nothing to copy. Later versions are added without being activated.
     let again = setec.import(&cluster, &mover, &[]);
     assert!(
         again.status.success() && printed(&again).contains("alike: 3"),
@@ -101,7 +101,7 @@ async fn what_was_begun_is_gone_on_with_and_what_differs_stays() {
     let Some(program) = SetecServer::build(&cluster).await else {
         return;
     };
-    // First a caller that may see names alone, and then one with all rights.
+    // Import first without the `get` permission at the source, and then with all permissions.
     let all_but_get = ["info", "put", "create-version", "activate", "delete"];
     let rights = json!({"action": all_but_get, "secret": ["*"]});
     let setec = SetecServer::start(&cluster, &program, &rights).await;
@@ -125,7 +125,7 @@ async fn what_was_begun_is_gone_on_with_and_what_differs_stays() {
         }
     }
     old.put("a\u{200b}b", VALUE).await.expect("a put");
-    // As an import leaves it that was killed: the active version comes last.
+    // The state that a killed import leaves, because the active version is copied last.
     let begun = new.add_version("begun", 2, b"two", false).await;
     assert!(begun.is_ok(), "{begun:?}");
     new.put("changed", b"one").await.expect("a put");
@@ -171,7 +171,8 @@ async fn what_was_begun_is_gone_on_with_and_what_differs_stays() {
     }
 }
 
-/// Whoever may not activate gets as far as to the last step: so it is while versions are added.
+/// Without the `activate` permission the import stops before its last step, which exposes the intermediate
+/// state.
 #[tokio::test]
 async fn what_is_active_here_stays_so_until_all_is_there() {
     let cluster = TestCluster::builder()
@@ -210,7 +211,7 @@ async fn what_is_active_here_stays_so_until_all_is_there() {
     assert_eq!(new.info("app/live").await, Ok(info("app/live", &[1, 2, 3, 4], 3)));
 }
 
-/// A tailnet in which this machine is nobody, and an address where no server is.
+/// A source that grants the caller nothing, and an address with no server.
 #[tokio::test]
 async fn whoever_cannot_read_there_is_told_why() {
     let cluster = TestCluster::builder().nodes(1).start().await;
@@ -226,14 +227,14 @@ async fn whoever_cannot_read_there_is_told_why() {
     );
 }
 
-/// A running setec server. It ends when dropped.
+/// A running setec server, which stops when dropped.
 struct SetecServer {
     address: String,
     _process: Child,
 }
 
 impl SetecServer {
-    /// `None`: there is no Go here that can.
+    /// Builds the server. Returns `None` if no suitable Go is installed.
     async fn build(cluster: &TestCluster) -> Option<PathBuf> {
         let module = GoModule::find("setec-server", "setec's server")?;
         let program = cluster.path().join("setec-server");
@@ -243,7 +244,8 @@ impl SetecServer {
         Some(program)
     }
 
-    /// One whose only caller has this capability. It shows the certificate of a node's API, which is for loopback.
+    /// Starts a server that gives its only caller this capability. It uses a node's API certificate, which is
+    /// valid for loopback.
     async fn start(cluster: &TestCluster, program: &Path, rights: &Value) -> Self {
         let node = &cluster.node(0).config;
         let rights = if rights.is_null() {

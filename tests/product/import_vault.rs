@@ -1,5 +1,5 @@
-//! Moving from Vault or OpenBao: `conclave import vault` against another cluster, which speaks the same API, and against a server
-//! that does what Conclave does not: it is sealed, hangs up, forgets a token, or has a store without versions.
+//! `conclave import vault`. The source is another Conclave cluster, a real Vault or OpenBao, or a mock that
+//! is sealed, disconnects, expires the token or has a KV version 1 mount.
 
 use crate::{bridges::server::Port, vault_reference::server::RealServer};
 use conclave_testkit::{
@@ -51,7 +51,7 @@ async fn a_store_moves_with_its_history() {
     there.post("secret/metadata/app/api", said).await.expect(204);
     there.put("app/gone", json!({"a": "b"})).await;
     there.delete("secret/data/app/gone").await.expect(204);
-    // More than one request holds.
+    // More data than fits in one request.
     for _ in 0..3 {
         there.put("large", json!({"a": "x".repeat(700_000)})).await;
     }
@@ -120,7 +120,7 @@ async fn a_store_moves_with_its_history() {
         ["1", "2", "3", "4"].map(destroyed),
         [true, true, false, false].map(Value::from)
     );
-    // Nobody reads it, and its number stands for nothing else.
+    // The deleted version is unreadable, and its number is not reused.
     here.get("secret/data/app/gone").await.expect(404);
     assert_eq!(here.put("app/gone", json!({"c": "d"})).await, 2);
     let id = "auth/approle/role/web/role-id";
@@ -135,7 +135,8 @@ async fn a_store_moves_with_its_history() {
         (&json!(1_200), &json!(3_600))
     );
 
-    // Whoever may only write secrets copies these. Others are left as they are, and so is what changed here.
+    // A caller who may only write secrets copies only secrets. Other objects, and secrets changed at the
+    // destination, are left alone.
     there
         .post("secret/delete/app/api", json!({"versions": [3]}))
         .await
@@ -165,14 +166,14 @@ async fn a_store_moves_with_its_history() {
         assert!(told.contains(expected), "{name}: {told}");
     }
     assert_eq!(here.fields("large").await, (json!({"a": "new"}), 4));
-    // What was copied while it could be read can be brought back here.
+    // A version that was copied before its deletion can be undeleted at the destination.
     here.get("secret/data/app/api?version=3").await.expect(404);
     here.post("secret/undelete/app/api", json!({"versions": [3]}))
         .await
         .expect(204);
     here.get("secret/data/app/api?version=3").await.expect(200);
 
-    // Who empties the old server takes nothing from here, and no role comes with more rights than it had.
+    // Destroying data at the source removes nothing at the destination, and no role gains permissions.
     there
         .post("secret/destroy/large", json!({"versions": [1, 4]}))
         .await
@@ -222,7 +223,7 @@ async fn a_store_moves_with_its_history() {
     assert!(!new.logs().contains(HIDDEN) && !records.contains(HIDDEN));
 }
 
-/// Into another store, in a namespace that is not there yet.
+/// The destination is another mount, in a namespace that does not exist yet.
 #[tokio::test]
 async fn a_namespace_moves_with_its_store() {
     let (old, new) = tokio::join!(
@@ -273,7 +274,7 @@ async fn a_namespace_moves_with_its_store() {
         "{again:?}"
     );
 
-    // What is removed there stays here, which is said wherever there may be such a secret.
+    // A secret removed at the source stays at the destination. The report says so whenever there may be one.
     there.delete("team/kv/metadata/a").await.expect(204);
     let without = import(&[]).await;
     for (output, is_said) in [(&tried, false), (&moved, false), (&without, true)] {
@@ -285,7 +286,7 @@ async fn a_namespace_moves_with_its_store() {
     }
     here.get("team/apps/kv/data/a").await.expect(200);
 
-    // Who keeps more there by now keeps them here too.
+    // A raised `max_versions` at the source is copied too.
     let about = async |keep: u32| {
         let said = json!({"max_versions": keep});
         there.post("team/kv/metadata/b", said).await.expect(204);
@@ -302,7 +303,8 @@ async fn a_namespace_moves_with_its_store() {
     let first = here.get("team/apps/kv/data/b?version=1").await.expect(200).json();
     assert_eq!(first["data"]["data"], json!({"keep": 3}));
 
-    // No version goes here that has a value there, though it keeps fewer by now: they go with its next write.
+    // A lowered `max_versions` removes no version that still has a value at the source. The secret's next
+    // write prunes them.
     let write = async |name: &str| {
         let (path, data) = (format!("team/kv/data/{name}"), json!({"data": {"a": "b"}}));
         there.post(&path, data).await.expect(200);
@@ -326,7 +328,7 @@ async fn a_namespace_moves_with_its_store() {
     keeps_from("b", 1).await;
     write("b").await;
     keeps_from("b", 7).await;
-    // Where its store keeps more than a secret says, that counts.
+    // If the mount's `max_versions` is higher than the secret's, the mount's applies.
     keep("c", 1).await;
     for _ in 0..3 {
         write("c").await;
@@ -334,7 +336,7 @@ async fn a_namespace_moves_with_its_store() {
     keeps_from("c", 1).await;
     write("c").await;
     keeps_from("c", 2).await;
-    // The tokens that did it have ended.
+    // The tokens that the import created are revoked.
     here.get("auth/token/accessors?list=true").await.expect(404);
 }
 
@@ -355,7 +357,7 @@ async fn what_another_server_does_ends_in_words_and_is_gone_on_with() {
         assert!(all.contains(reason), "{reason}: {all}");
     };
 
-    // It is sealed, says nothing, or has no such store.
+    // The source is sealed, hangs, or lacks the mount.
     bao.now().sealed = true;
     ended(&import(&[]).await, 6, "Vault is sealed");
     bao.now().sealed = false;
@@ -365,19 +367,20 @@ async fn what_another_server_does_ends_in_words_and_is_gone_on_with() {
     ended(&import(&["--mount", "pki"]).await, 5, "no key/value store");
     ended(&import(&["--mount", "nothing"]).await, 3, "shows no mount");
 
-    // It hangs up in the middle, after it was busy for a while. What is there already is not read again.
+    // The source is busy for a while and then disconnects midway. Copied secrets are not read again.
     bao.now().busy = 3;
     bao.now().answers_left = Some(30);
-    // Few at a time, so that some are copied by then.
+    // Low concurrency, so that some secrets are copied by then.
     ended(&import(&["--at-once", "2"]).await, 6, "unavailable");
     let begun = new.client().list().await.expect("a list").len();
     assert!((1..Bao::SECRETS).contains(&begun), "{begun}");
     bao.now().answers_left = None;
     bao.now().values_read = 0;
 
-    // A secret and a folder that the token may not read, and a name that no secret may have here.
+    // A secret and a directory that the token cannot read, and a name that is invalid in Conclave.
     bao.now().hidden = vec!["metadata/app-18", "metadata/folder/"];
-    // In order: after a row of new ones values are read before they are wanted, also that of the name that is refused.
+    // Copy sequentially. After a run of new secrets the import prefetches values, including that of the
+    // invalid name.
     let rest = import(&["--json", "--at-once", "1"]).await;
     ended(&rest, 5, "invisible");
     assert_eq!(outcome(&rest, "app-18")["outcome"], "unreadable");
@@ -390,13 +393,13 @@ async fn what_another_server_does_ends_in_words_and_is_gone_on_with() {
         bao.now().values_read
     );
 
-    // The token ends in the middle: then not all are called unreadable.
+    // If the token expires midway, the import stops instead of reporting the remaining secrets as unreadable.
     bao.now().hidden = vec!["metadata/app-18", "lookup-self"];
     bao.now().knows_token = 1;
     ended(&import(&[]).await, 4, "lives no longer");
     bao.now().hidden = Vec::new();
 
-    // A value that cannot be found for a moment takes no number from it.
+    // A value that is briefly missing does not use up its version number.
     bao.now().lost = "data/app-18";
     let rest = import(&["--json"]).await;
     assert_eq!(outcome(&rest, "app-18")["outcome"], "differs");
@@ -407,12 +410,12 @@ async fn what_another_server_does_ends_in_words_and_is_gone_on_with() {
         assert!(new.client().get("app-18", Some(version)).await.is_ok());
     }
 
-    // The store's rules are not guessed.
+    // The import fails instead of guessing the mount's configuration.
     bao.now().hidden = vec!["secret/config"];
     ended(&import(&[]).await, 5, "may not read secret/config");
     bao.now().hidden = Vec::new();
 
-    // A store without versions: what is changed there is changed here, and what is changed here stays.
+    // For a KV version 1 mount, changes at the source are copied, and changes at the destination are kept.
     let old = ["--mount", "old"];
     ended(&import(&old).await, 0, "copied: 2 (1 versions)");
     let read = async || here.get("old/a").await.expect(200).json()["data"]["value"].clone();
@@ -421,7 +424,7 @@ async fn what_another_server_does_ends_in_words_and_is_gone_on_with() {
     bao.now().old_value = "second";
     ended(&import(&old).await, 0, "copied: 1");
     assert_eq!(read().await, "second");
-    // What came from another store stays, and so does what came from the same path of another server.
+    // The import does not overwrite a copy from another mount, or from the same path on another server.
     let other = ["--mount", "other", "--to", "old"];
     ended(&import(&other).await, 5, "copied from elsewhere");
     bao.now().old_value = "third";
@@ -437,7 +440,7 @@ async fn what_another_server_does_ends_in_words_and_is_gone_on_with() {
     here.get("old/a").await.expect(404);
 }
 
-/// Vault's own server, unmodified, or OpenBao's.
+/// Imports from an unmodified Vault or OpenBao server.
 #[tokio::test]
 #[ignore = "it needs a server that others made: make clients, and make openbao"]
 async fn a_real_server_moves() {
@@ -493,7 +496,7 @@ async fn a_real_server_moves() {
         .ask("POST", "sys/auth/unused", json!({"type": "approle"}))
         .await;
 
-    // What docs/operations.md names is enough.
+    // The policy in docs/migration.md is sufficient.
     let policy = r#"
         path "secret/*"            { capabilities = ["read", "list"] }
         path "sys/policies/acl"    { capabilities = ["list"] }
@@ -566,7 +569,7 @@ async fn a_real_server_moves() {
         assert!(!printed(&again).contains(absent), "{again:?}");
     }
 
-    // An empty AppRole mount is no obstacle, and a disabled entity is noticed.
+    // An empty AppRole mount does not fail the import, and a disabled entity is detected.
     let secret_id = there
         .ask("POST", "auth/approle/role/web/secret-id", json!({}))
         .await;
@@ -583,7 +586,7 @@ async fn a_real_server_moves() {
         assert!(printed(&as_root).contains(expected), "{as_root:?}");
     }
 
-    // A deleted version comes with its value for a token that may undelete it, and stays deleted on both sides.
+    // If the token may undelete, a deleted version is copied with its value, and stays deleted on both sides.
     let notes = new.path().join("undeleted");
     let undelete = [
         "--to",
@@ -636,7 +639,7 @@ async fn a_real_server_moves() {
     );
 }
 
-/// What a program hears that asks for an import itself, and asks for what cannot be.
+/// Sends invalid requests directly to the native import route.
 async fn wrong_requests_change_nothing(cluster: &TestCluster) {
     let client = cluster.client();
     client.put("used", b"a").await.expect("a put");
@@ -679,27 +682,27 @@ async fn wrong_requests_change_nothing(cluster: &TestCluster) {
     assert_eq!(client.list().await, before);
 }
 
-/// A server that answers as OpenBao does, as far as an import asks it. It ends when dropped.
+/// A mock of the OpenBao routes that an import uses. It stops when dropped.
 struct Bao {
     address: String,
     does: Arc<Mutex<Does>>,
     _serving: JoinSet<()>,
 }
 
-/// What it does otherwise.
+/// The mock's scripted behaviour and its counters.
 #[derive(Default)]
 struct Does {
     sealed: bool,
     silent: bool,
-    /// So many requests it has too much to do for.
+    /// How many more requests it rejects as overloaded.
     busy: usize,
-    /// After so many answers it hangs up.
+    /// How many more responses it sends before it disconnects.
     answers_left: Option<usize>,
-    /// Paths that end so are forbidden.
+    /// Paths with these suffixes are denied.
     hidden: Vec<&'static str>,
-    /// What is not found, as by a proxy that knows no server.
+    /// A path that is not found, as from a proxy without a backend.
     lost: &'static str,
-    /// So often it still knows the token, where that is to end.
+    /// How many more times it accepts a token that is set to expire.
     knows_token: usize,
     values_read: usize,
     old_value: &'static str,
@@ -723,7 +726,7 @@ impl Bao {
             async move {
                 match answered {
                     Some(answered) => answered,
-                    // Longer than anybody waits.
+                    // Longer than any client timeout.
                     None => {
                         tokio::time::sleep(Duration::from_secs(3_600)).await;
                         None
@@ -748,7 +751,7 @@ fn lock(does: &Mutex<Does>) -> MutexGuard<'_, Does> {
 }
 
 impl Does {
-    /// Outer `None`: it says nothing. Inner `None`: it hangs up.
+    /// Returns `None` to hang and `Some(None)` to disconnect.
     fn answer(&mut self, request: &Request<Bytes>) -> Option<Option<Response<Full<Bytes>>>> {
         let answer = |status: u16, body: Value| {
             let response = Response::builder().status(status);
@@ -808,7 +811,7 @@ impl Does {
             "/v1/secret/config" => {
                 data(json!({"max_versions": 0, "cas_required": false, "delete_version_after": "0s"}))
             }
-            // All at once: it knows no pages.
+            // This mock does not paginate.
             "/v1/secret/metadata/" => {
                 let odd = ["folder/".to_owned(), "in\u{200b}visible".to_owned()];
                 data(json!({"keys": names().chain(odd).collect::<Vec<_>>()}))
@@ -831,13 +834,14 @@ impl Does {
         }
     }
 
-    /// Beside them a folder has one.
+    /// The number of top-level secrets. One more is in a directory.
     const fn apps() -> usize {
         Bao::SECRETS - 1
     }
 }
 
-/// Runs the command as this caller. `trusted`: whose authority the other server's certificate has; else this cluster's.
+/// Runs the import as this caller. It trusts the CA of `trusted` for the source, or by default this
+/// cluster's.
 pub async fn run(
     cluster: &TestCluster,
     identity: &Identity,
@@ -857,7 +861,7 @@ pub async fn run(
         .args(more)
         .env_remove("VAULT_TOKEN")
         .env("NO_PROXY", "127.0.0.1");
-    // The other server runs beside it.
+    // Run asynchronously, because the mock server shares this runtime.
     let mut command = tokio::process::Command::from(command);
     command.kill_on_drop(true).output().await.expect("it runs")
 }

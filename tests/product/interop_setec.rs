@@ -1,4 +1,4 @@
-//! The official, unmodified setec client for Go against a real cluster.
+//! The official, unmodified setec client for Go, run against a real cluster.
 
 use conclave_testkit::{
     TestCluster,
@@ -11,12 +11,12 @@ async fn the_upstream_client_works() {
         return;
     };
     let cluster = TestCluster::builder().nodes(3).start().await;
-    // Whichever node the Go client talks to, the leader included.
+    // Test against every node, including the leader.
     for node in 0..cluster.len() {
         let mut environment = cluster.command();
         environment
             .env("CONCLAVE_ADDRESSES", cluster.api(node))
-            // Numbers are never used twice at a name, so each run has names of its own.
+            // Version numbers are never reused, so each run needs its own names.
             .env("CONCLAVE_INTEROP_PREFIX", format!("node-{node}/"));
         let tested = module
             .go(&environment, &["test", "-count=1", "-v", "./..."])

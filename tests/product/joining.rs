@@ -1,5 +1,4 @@
-//! What a machine's administrator has of joining: one command, and from then on every other one works there, until the
-//! machine is deleted.
+//! `conclave join` on a device. After that one command, all others work there until the device is deleted.
 
 use conclave_fault_layer::FaultLayer;
 use conclave_pki::NewKeyPair;
@@ -14,16 +13,16 @@ use std::{
     process::{Child, Command, Output, Stdio},
 };
 
-/// What its service manager is told.
+/// The device's systemd unit.
 const UNIT: &str = include_str!("../../deployment/systemd/conclave-device.service");
 const MINUTE_MS: i64 = 60 * 1_000;
 const DAY_MS: i64 = 24 * 60 * MINUTE_MS;
 
-/// A machine, with nothing but the key that somebody made for it.
+/// A device that starts with only an auth key.
 struct Machine {
     folder: PathBuf,
     name: &'static str,
-    /// By which its commands go, where that is not this machine's.
+    /// A shifted clock for its commands, if any.
     clock: Option<FaultLayer>,
 }
 
@@ -41,7 +40,7 @@ impl Machine {
         Self { folder, name, clock }
     }
 
-    /// Gives it a key that an operator makes with these options.
+    /// Gives the device an auth key created with these options.
     fn with_key(self, cluster: &TestCluster, options: &[&str]) -> Self {
         let key = self.folder.join("key");
         let _ = fs::remove_file(&key);
@@ -50,7 +49,7 @@ impl Machine {
         self
     }
 
-    /// The command as it runs there: it knows nothing of the cluster.
+    /// The CLI as it runs on the device, without any connection settings.
     fn command(&self) -> Command {
         let mut command = Command::new(*PROGRAM);
         for variable in ["ADDRESSES", "CA", "CLIENT_CERT", "CLIENT_KEY"] {
@@ -90,7 +89,7 @@ impl Machine {
         fs::read_to_string(self.folder.join("state/device.pem")).expect("it has joined")
     }
 
-    /// Has its service join, and stay.
+    /// Starts `conclave join --stay`.
     fn serve(&self, cluster: &TestCluster, trust: &[&str]) -> Service {
         let log = self.folder.join("service.log");
         let file = File::create(&log).expect("a file");
@@ -102,7 +101,7 @@ impl Machine {
 }
 
 impl Service {
-    /// Waits until it has said this, and goes on.
+    /// Waits until the service has logged this text, and checks that it still runs.
     async fn says(&mut self, part: &str) {
         eventually("the service says so", PATIENCE, async || {
             let said = fs::read_to_string(&self.log).expect("its log");
@@ -112,7 +111,7 @@ impl Service {
         assert!(self.process.try_wait().expect("its state").is_none(), "it ended");
     }
 
-    /// Waits until it ends by itself: with this code, which keeps it down, once it has said this.
+    /// Waits until the service exits. Checks its message, and that its exit code prevents a restart.
     async fn ends(&mut self, code: i32, part: &str) {
         let ended = eventually("the service ends", PATIENCE, async || {
             let ended = self.process.try_wait().expect("its state");
@@ -134,7 +133,7 @@ impl Service {
 
 impl Drop for Service {
     fn drop(&mut self) {
-        // It may have ended.
+        // It may have exited already.
         let _ = self.process.kill();
         let _ = self.process.wait();
     }
@@ -149,7 +148,7 @@ fn done(output: &Output) -> Value {
     serde_json::from_slice(&output.stdout).expect("JSON")
 }
 
-/// The command ended so, and said this.
+/// Asserts a command's exit code and error message.
 fn refused(output: &Output, code: i32, part: &str) {
     assert_eq!(output.status.code(), Some(code), "{output:?}");
     let said = String::from_utf8_lossy(&output.stderr);
@@ -188,17 +187,17 @@ async fn a_machine_joins_by_one_command_and_stays_until_it_is_deleted() {
         assert_eq!(mode, 0o600, "{:?}", file.path());
     }
 
-    // Whoever runs it again changes nothing, and a second machine cannot use the key.
+    // Joining again changes nothing, and a second device cannot use the key.
     let identity = build.identity();
     assert_eq!(done(&build.join(&cluster, &trust))["device"], joined["device"]);
     assert_eq!(build.identity(), identity);
     let second = Machine::new(&cluster, "build-2");
     fs::copy(build.folder.join("key"), second.folder.join("key")).expect("copied");
     refused(&second.join(&cluster, &trust), 5, "already used");
-    // Its service ends too, so that somebody sees it: no time mends that.
+    // The service exits too, so that an operator notices. Retrying would not help.
     second.serve(&cluster, &trust).ends(5, "already used").await;
 
-    // Whoever manages its files may bring it another key: it is still the same machine.
+    // If configuration management replaces the key file, it remains the same device.
     let build = build.with_key(&cluster, &["--preauthorized"]);
     assert_eq!(done(&build.join(&cluster, &trust))["device"], joined["device"]);
     fs::copy(second.folder.join("key"), build.folder.join("key")).expect("copied");
@@ -208,7 +207,7 @@ async fn a_machine_joins_by_one_command_and_stays_until_it_is_deleted() {
     a_fingerprint_is_enough(&cluster, &authority);
     somebody_approves_a_machine(&cluster, &trust).await;
 
-    // Once its deletion is answered it is refused, and it does not come back by itself.
+    // Once its deletion is acknowledged, the device is denied and does not rejoin automatically.
     let device = joined["device"].as_str().expect("an id");
     cluster.succeed(&["devices", "delete", device]);
     refused(&cluster.run(&["devices", "delete", device]), 3, "no such machine");
@@ -218,7 +217,7 @@ async fn a_machine_joins_by_one_command_and_stays_until_it_is_deleted() {
     refused(&build.join(&cluster, &trust), 5, "already used");
 }
 
-/// What is no request to join is refused as such, and burns no key.
+/// Checks that invalid join requests are rejected and do not use up the key.
 async fn nothing_comes_of_wrong_requests(cluster: &TestCluster) {
     let machine = Machine::new(cluster, "wrong").with_key(cluster, &["--preauthorized"]);
     let key = fs::read_to_string(machine.folder.join("key")).expect("a key");
@@ -269,7 +268,8 @@ async fn nothing_comes_of_wrong_requests(cluster: &TestCluster) {
     assert_eq!(status, 200, "{said}");
 }
 
-/// Any command that finds the certificate due renews it, with a new key pair; past its end it says what to do.
+/// Checks that any command renews a certificate that is due, with a new key pair, and says what to do once it
+/// has expired.
 async fn its_certificate_is_renewed(machine: &Machine) {
     let clock = FaultLayer::new(&machine.folder);
     let get = |days: i64| {
@@ -298,7 +298,7 @@ async fn its_certificate_is_renewed(machine: &Machine) {
     refused(&get(8), 4, "join with a key");
 }
 
-/// The key goes only to a server that is known by its CA's digest.
+/// Checks that the auth key is sent only to a server whose CA matches the fingerprint.
 fn a_fingerprint_is_enough(cluster: &TestCluster, authority: &Path) {
     let machine = Machine::new(cluster, "build-3").with_key(cluster, &["--preauthorized"]);
     let certificate = CertificateDer::from_pem_file(authority).expect("a certificate");
@@ -315,7 +315,8 @@ fn a_fingerprint_is_enough(cluster: &TestCluster, authority: &Path) {
     assert!(got.status.success(), "{got:?}");
 }
 
-/// It waits, has no rights meanwhile, and goes on by itself once somebody approved it.
+/// Checks that a device has no permissions while it awaits approval, and continues automatically once
+/// approved.
 async fn somebody_approves_a_machine(cluster: &TestCluster, trust: &[&str]) {
     let machine = Machine::new(cluster, "build-4").with_key(cluster, &[]);
     let mut joining = machine.joining(cluster, trust);
@@ -337,7 +338,7 @@ async fn somebody_approves_a_machine(cluster: &TestCluster, trust: &[&str]) {
     assert!(String::from_utf8_lossy(&joined.stderr).contains("waiting"));
     let got = machine.run(&["get", "ci/token"]);
     assert!(got.status.success(), "{got:?}");
-    // Withdrawn is not deleted: a service that keeps it known goes on.
+    // Withdrawing approval does not delete the device, so its service keeps running.
     cluster.succeed(&["devices", "approve", "--withdraw", &device]);
     refused(&machine.run(&["get", "ci/token"]), 4, "denied");
     refused(&machine.run(&["join"]), 5, "waits for approval");
@@ -346,7 +347,7 @@ async fn somebody_approves_a_machine(cluster: &TestCluster, trust: &[&str]) {
     done(&machine.run(&["join", "--json"]));
 }
 
-/// A machine's service, over two weeks: the cluster's clock and the machines' go forward together.
+/// The service over two simulated weeks. The clocks of the cluster and the devices advance together.
 #[tokio::test]
 async fn a_service_keeps_a_machine_known_for_weeks() {
     let mut cluster = TestCluster::builder()
@@ -372,7 +373,7 @@ async fn a_service_keeps_a_machine_known_for_weeks() {
     it_renews_and_joins_again(&mut cluster, &mut weeks, &trust).await;
 }
 
-/// What has passed since the test began, for everybody but the test.
+/// The simulated time since the test began, as the node and the devices see it.
 struct Weeks {
     clock: FaultLayer,
     passed_ms: i64,
@@ -382,7 +383,7 @@ impl Weeks {
     async fn pass(&mut self, cluster: &mut TestCluster, ms: i64) {
         self.passed_ms += ms;
         self.clock.set_clock_offset_ms(self.passed_ms);
-        // Whoever leads goes by the clock as it was when it began to.
+        // Restart, because a leader reads the wall clock only when it takes over.
         cluster.stop(0).await;
         cluster.set_clock_offset_ms(0, self.passed_ms);
         cluster.restart(0).await;
@@ -438,7 +439,7 @@ async fn it_renews_and_joins_again(cluster: &mut TestCluster, weeks: &mut Weeks,
     assert!(known_as() == first && server.identity() != identity);
     reads();
 
-    // It was switched off until its certificate had ended.
+    // The device was off until its certificate expired.
     weeks.pass(cluster, 8 * DAY_MS).await;
     refused(&server.run(&["get", "ci/token"]), 4, "join with a key");
     let joins_anew = async || {
@@ -459,7 +460,7 @@ async fn it_renews_and_joins_again(cluster: &mut TestCluster, weeks: &mut Weeks,
     joins_anew().await;
 }
 
-/// The names of all machines.
+/// The names of all devices.
 fn devices(cluster: &TestCluster) -> Vec<String> {
     let listed = cluster.succeed(&["devices", "list", "--json"]);
     let listed: Value = serde_json::from_str(&listed).expect("JSON");

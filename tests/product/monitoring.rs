@@ -1,6 +1,5 @@
-//! What `docs/monitoring` gives to operators, tried with the real tools: promtool reads the metrics of running
-//! nodes and tests the alert rules; a Prometheus that scrapes three nodes evaluates them, and answers every
-//! query of the dashboard.
+//! The files in `docs/monitoring`, tested with the real tools. promtool checks the nodes' metrics and the
+//! alert rules. A Prometheus that scrapes three nodes evaluates the rules and every dashboard query.
 
 use conclave_testkit::{PATIENCE, TestCluster, eventually, setec::Setec, skip};
 use serde_json::{Value, json};
@@ -119,7 +118,7 @@ fn every_alert_is_tested_and_explained() {
     }
 }
 
-/// A Prometheus of a test's own, which ends with it.
+/// A Prometheus server, which stops when dropped.
 struct Prometheus {
     process: Child,
     address: String,
@@ -139,7 +138,7 @@ impl Prometheus {
             "rule_files": [documents().join("alerts.yml")],
             "scrape_configs": [{"job_name": "conclave", "static_configs": [{"targets": targets}]}],
         });
-        // JSON is YAML.
+        // JSON is valid YAML.
         fs::write(&configuration, written.to_string()).expect("the configuration is written");
         let process = Command::new("prometheus")
             .arg(format!("--config.file={}", configuration.display()))
@@ -182,13 +181,13 @@ impl Prometheus {
 
 impl Drop for Prometheus {
     fn drop(&mut self) {
-        // It may have ended by itself.
+        // It may have exited already.
         let _ = self.process.kill();
         let _ = self.process.wait();
     }
 }
 
-/// Lets promtool read a node's metrics, which also knows Prometheus's conventions for names and units.
+/// Checks a node's metrics with promtool, which also enforces Prometheus's conventions for names and units.
 async fn check_metrics(cluster: &TestCluster, node: usize) {
     let url = format!("http://127.0.0.1:{}/metrics", cluster.node(node).ports.metrics);
     let scraped = cluster.http(None).get(url).send().await.expect("scraped");
@@ -212,7 +211,7 @@ async fn check_metrics(cluster: &TestCluster, node: usize) {
     );
 }
 
-/// Every query of the dashboard, as Grafana would ask it.
+/// Every dashboard query, as Grafana would send it.
 fn dashboard_queries() -> Vec<String> {
     let dashboard: Value = serde_json::from_str(DASHBOARD).expect("the dashboard is JSON");
     let panels = list(&dashboard["panels"]).iter();

@@ -1,5 +1,4 @@
-//! Conclave's own API as operators and their tools see it: health, status, the audit log, members,
-//! grants that are reloaded, and the metrics.
+//! The native API: health, status, the audit log, membership, grant reloads and metrics.
 
 use conclave_audit_retention::AtAuditLimit;
 use conclave_client::{Client, ClientError};
@@ -40,7 +39,7 @@ async fn health_tells_leader_follower_sealed_and_no_quorum_apart() {
         let head = send(nobody.at(node).bare(reqwest::Method::HEAD, "/conclave/v1/health")).await;
         assert_eq!((head.status, head.body.is_empty()), (status, true));
     }
-    // Nothing else answers without a certificate.
+    // All other routes require a certificate.
     for path in ["status", "cluster", "seal"] {
         let answer = send(nobody.bare(reqwest::Method::GET, &format!("/conclave/v1/{path}"))).await;
         assert_eq!(
@@ -50,7 +49,7 @@ async fn health_tells_leader_follower_sealed_and_no_quorum_apart() {
         );
     }
 
-    // A node that finds no seal key at its start.
+    // Start a node without its seal key.
     let sealed = (leader + 1) % cluster.len();
     let key = cluster.layout().seal_key();
     let elsewhere = cluster.path().join("elsewhere.key");
@@ -63,7 +62,7 @@ async fn health_tells_leader_follower_sealed_and_no_quorum_apart() {
         .await
         .expect("a sealed node shows its status");
     assert!(status.sealed && status.sealed_reason.is_some(), "{status:?}");
-    // It votes all the same: the cluster outlives another node.
+    // The sealed node still votes, so the cluster survives the loss of another node.
     let third = (leader + 2) % cluster.len();
     cluster.kill(third).await;
     assert_eq!(
@@ -71,7 +70,7 @@ async fn health_tells_leader_follower_sealed_and_no_quorum_apart() {
         Ok(1)
     );
     cluster.restart(third).await;
-    // The key comes, and SIGHUP tells.
+    // Provide the key and send SIGHUP.
     std::fs::copy(&key, &elsewhere).expect("the key is copied");
     std::fs::set_permissions(&elsewhere, std::os::unix::fs::PermissionsExt::from_mode(0o600))
         .expect("its mode is set");
@@ -84,13 +83,13 @@ async fn health_tells_leader_follower_sealed_and_no_quorum_apart() {
     };
     health_becomes(&cluster, sealed, state, code).await;
 
-    // Alone.
+    // Leave it without a quorum.
     let others: Vec<usize> = (0..cluster.len()).filter(|node| *node != sealed).collect();
     for node in others {
         cluster.kill(node).await;
     }
     health_becomes(&cluster, sealed, HealthState::NoQuorum, 504).await;
-    // The status is wanted most now, and needs nobody else.
+    // Status must work without a quorum, which is when operators need it most.
     let status = cluster.status(sealed).await.expect("a status without a majority");
     assert_eq!(status.leader_id, None, "{status:?}");
 }
@@ -123,7 +122,7 @@ async fn status_shows_where_a_node_stands() {
     let leader = cluster.leader().await;
     let mut statuses: Vec<Status> = Vec::new();
     for node in 0..cluster.len() {
-        // A poll makes the node ask for a quorum's word, whose age it shows.
+        // A poll makes the node get a confirmation from the quorum, and the status shows its age.
         let unchanged = cluster.client_of(node).get_if_changed("example", 1).await;
         assert!(matches!(unchanged, Ok(None)));
         let status = cluster.client_of(node).status().await.expect("a status");
@@ -197,7 +196,7 @@ async fn status_has_stable_field_names_and_requires_the_operate_permission() {
     ] {
         assert!(status.get(field).is_some(), "{field} is not in {status}");
     }
-    // `operate` is a right of its own; neither `audit` nor any on secrets implies it.
+    // `operate` is a separate permission. Neither `audit` nor any action on secrets implies it.
     let app = Setec::principal(&cluster, "uri:app");
     for (method, path) in [
         ("GET", "status"),
@@ -242,7 +241,7 @@ async fn every_node_shows_a_new_audit_limit_and_the_same_state_digest() {
     );
     cluster.keeps_audit_bytes(1 << 20).await;
 
-    // After enough entries there is a digest, the same on every node.
+    // After enough entries, every node has the same state digest.
     let writes = (0..300).map(|number: u32| {
         let client = client.clone();
         async move {
@@ -297,13 +296,13 @@ async fn members(cluster: &TestCluster, leader: usize) {
             let position = (0..cluster.len()).find(|node| cluster.node(*node).name == member.name);
             let port = cluster.node(position.expect("a node of ours")).ports.cluster;
             assert_eq!(member.address, format!("127.0.0.1:{port}"));
-            // Only the leader knows how far the others are.
+            // Only the leader knows the followers' progress.
             assert_eq!(member.matched_index.is_some(), node == leader, "{member:?}");
         }
     }
     assert!(known.values().all(|members| *members == known[&0]), "{known:?}");
 
-    // Leadership goes where it is told to.
+    // Leadership moves to the requested node.
     let target = (leader + 1) % cluster.len();
     let to = cluster.status(target).await.expect("a status").node_id;
     let request = TransferLeadership {
@@ -384,7 +383,7 @@ async fn start_with_audit_log(nodes: usize) -> (TestCluster, Client, u64) {
         .json("delete", json!({"Name": "app/key"}))
         .await
         .expect(200);
-    // Malformed ones are nobody's business.
+    // Malformed requests are not audited.
     administrator.json("get", json!({"Name": ""})).await.expect(400);
     administrator.call("get", "{").await.expect(400);
 
@@ -410,7 +409,7 @@ async fn the_audit_log_has_the_requests_of_all_nodes_in_order() {
     let of_secrets: Vec<(&str, &str, &str, Option<u32>, &str)> = records
         .iter()
         .filter(|record| !matches!(record.action.as_str(), "audit-read" | "operate" | "configure"))
-        // Nodes put records of their own.
+        // Exclude the entries that the nodes write for themselves.
         .filter(|record| record.secret.is_some() || record.action == "list")
         .map(|record| {
             (
@@ -465,7 +464,7 @@ async fn the_audit_log_has_the_requests_of_all_nodes_in_order() {
                     .is_some_and(|node| node.starts_with("node-")),
                 "{record:?}"
             );
-            // Nodes race for a record of their own, and one that loses tries again.
+            // Nodes race to write their internal records, and a loser retries with the same request ID.
             let is_a_nodes_own = remote.ends_with(":0");
             let is_new = request_ids.insert(record.request_id.clone());
             assert!(is_new || is_a_nodes_own, "{record:?}");
@@ -473,7 +472,7 @@ async fn the_audit_log_has_the_requests_of_all_nodes_in_order() {
     }
     assert!(records.windows(2).all(|pair| pair[0].time_ms <= pair[1].time_ms));
 
-    // The reader's own reading is there, and was there for the reader to see.
+    // Reading the audit log is audited, and the response already includes that entry.
     let readings: Vec<&AuditEntry> = records
         .iter()
         .filter(|record| record.action == "audit-read")
@@ -489,7 +488,7 @@ async fn the_audit_log_has_the_requests_of_all_nodes_in_order() {
         Some("audit-read")
     );
 
-    // Every node returns the same.
+    // Every node returns the same entries.
     for node in 0..cluster.len() {
         let request = AuditListRequest {
             outcome: Some("denied".into()),
@@ -505,7 +504,7 @@ async fn the_audit_log_is_filtered_and_paged() {
     let (_cluster, auditor, middle_ms) = start_with_audit_log(1).await;
     let records = list(&auditor, all()).await.records;
 
-    // Filters, alone and together. Each is what filtering everything by hand gives.
+    // Each filter, alone and combined, must match filtering the full list in the test.
     let by_hand = |keep: &dyn Fn(&AuditEntry) -> bool| -> Vec<String> {
         records
             .iter()
@@ -627,7 +626,7 @@ async fn the_audit_log_is_filtered_and_paged() {
         let page = list(&auditor, request.clone()).await;
         let found: Vec<String> = page.records.into_iter().map(|record| record.id).collect();
         assert_eq!((found, page.next), (expected.clone(), None), "by {what}");
-        // The other way round, in pages of two.
+        // Newest first, in pages of two.
         let mut backwards = Vec::new();
         let mut request = AuditListRequest {
             limit: Some(2),
@@ -644,7 +643,7 @@ async fn the_audit_log_is_filtered_and_paged() {
             }
         }
         backwards.reverse();
-        // Readings that came meanwhile aside.
+        // Ignore the entries that these queries added.
         backwards.retain(|id| records.iter().any(|record| record.id == *id));
         assert_eq!(backwards, expected, "by {what}, newest first");
     }
@@ -672,7 +671,7 @@ async fn denied_audit_reads_and_operator_requests_are_audited() {
         Some("audit-read"),
         "{denied:?}"
     );
-    // Operating is recorded with what was done.
+    // An operator request is audited with its details.
     cluster.client().status().await.expect("a status");
     let operated = list(
         &auditor,
@@ -708,11 +707,12 @@ async fn grants_are_read_again_on_sighup_and_a_broken_file_keeps_the_old_ones() 
     let digest = cluster.status(0).await.expect("a status").grants_digest;
     assert_eq!((get(0, "app/key").await, get(0, "new/key").await), (200, 403));
 
-    // A change that nobody was told of is no change.
+    // Editing the file has no effect until a reload.
     let new = old.replace("app/*", "new/*");
     std::fs::write(&path, &new).expect("written");
     assert_eq!((get(0, "app/key").await, get(0, "new/key").await), (200, 403));
-    // Told, a node follows at once, also on connections that are open; the others are seen to lag.
+    // After SIGHUP the grants apply immediately, also on open connections. The other nodes' status shows the
+    // old digest.
     cluster.signal(0, Signal::HUP);
     let changed = eventually("node 0 has the new grants", PATIENCE, async || {
         let status = cluster.status(0).await.ok_or("no answer")?;
@@ -731,7 +731,7 @@ async fn grants_are_read_again_on_sighup_and_a_broken_file_keeps_the_old_ones() 
         value(&scrape(&cluster, 1).await, "conclave_grants_digest")
     );
 
-    // A file that cannot be used: the old grants stay, and the error shows.
+    // With an invalid file, the old grants stay active and the status shows the error.
     for (broken, named) in [
         ("\"uri:app\" = [\n", "grants.toml:"),
         (
@@ -771,7 +771,7 @@ async fn grants_are_read_again_on_sighup_and_a_broken_file_keeps_the_old_ones() 
     let log = std::fs::read_to_string(&cluster.node(0).log).expect("the log");
     assert!(log.contains("invalid type") && !log.contains("marked"), "{log}");
 
-    // Mended, all nodes come to the same.
+    // Once the file is fixed, all nodes converge.
     std::fs::write(&path, &new).expect("written");
     for node in 0..cluster.len() {
         cluster.signal(node, Signal::HUP);
@@ -876,7 +876,7 @@ async fn every_metric_says_what_it_is_and_none_names_a_secret_or_a_person() {
                 }
             }
         }
-        // What the issue asks for, by the figures of this workload.
+        // The main metric families must be present after this workload.
         for family in [
             "conclave_requests_total",
             "conclave_request_seconds",
@@ -960,7 +960,7 @@ async fn the_metrics_port_serves_only_get_metrics() {
     assert_eq!(status(reqwest::Method::GET, "/").await, 404);
 }
 
-/// The text format, taken apart.
+/// Parsed metrics in the Prometheus text format.
 #[derive(Default)]
 struct Metrics {
     help: BTreeMap<String, String>,
@@ -1053,12 +1053,12 @@ async fn a_version_is_added_without_becoming_active() {
         .await
         .map(|value| value.value.to_vec());
     assert_eq!(value, Ok(b"seven".to_vec()));
-    // Of a new secret none is active then.
+    // A new secret then has no active version.
     assert!(filler.add_version("app/new", 3, b"three", false).await.is_ok());
     let new = client.get("app/new", None).await.map(|value| value.version);
     assert!(matches!(new, Err(ClientError::NotFound(_))), "{new:?}");
 
-    // Activating is a right of its own, and without it nothing is made.
+    // Activation needs its own permission. Without it, no version is created.
     let denied = filler.add_version("app/key", 8, b"eight", true).await;
     assert!(matches!(denied, Err(ClientError::Denied(_))), "{denied:?}");
     let used = client.add_version("app/key", 7, b"again", true).await;
@@ -1087,7 +1087,7 @@ async fn a_version_is_added_without_becoming_active() {
         ]
     );
 
-    // Who follows changes hears as well which of them is active.
+    // The change stream also reports which version is active.
     let mut follower = client.follow_events(StreamRequest {
         after: Some(0),
         secret: Some("app/key".to_owned()),

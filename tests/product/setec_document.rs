@@ -1,5 +1,5 @@
-//! setec's API, as its document has it (`docs/api/setec.md`), status by status and byte by byte. Each
-//! call goes to the next node, so that leader and followers answer alike.
+//! Conformance to the setec API as `docs/api/setec.md` describes it, including exact statuses and bodies.
+//! Calls go to the nodes round-robin, to cover both the leader and followers.
 
 use conclave_proto::messages::AuditListRequest;
 use conclave_testkit::{
@@ -140,7 +140,7 @@ async fn a_call_must_be_a_post_of_json_that_no_browser_sends() {
     }
 }
 
-/// `tests/bad_input.rs` has those that are malformed in themselves.
+/// These requests are well-formed. `bad_input.rs` covers malformed ones.
 #[tokio::test]
 async fn requests_that_ask_for_what_cannot_be_are_400() {
     let (_cluster, setec) = start(1).await;
@@ -166,14 +166,14 @@ async fn requests_that_ask_for_what_cannot_be_are_400() {
             assert_refused(&setec.json(method, body).await, 400, "Version");
         }
     }
-    // The active version alone cannot be deleted.
+    // The active version cannot be deleted on its own.
     let delete = || setec.json("delete-version", json!({"Name": "example", "Version": 1}));
     assert_refused(&delete().await, 400, "active");
     assert_eq!(
         value(&setec, json!({"Name": "example"})).await,
         (b"value".to_vec(), 1)
     );
-    // Once another is active, it can.
+    // It can once another version is active.
     setec.put("example", b"other").await;
     setec
         .json("activate", json!({"Name": "example", "Version": 2}))
@@ -181,7 +181,7 @@ async fn requests_that_ask_for_what_cannot_be_are_400() {
         .expect(200);
     delete().await.expect(200);
     assert_eq!(versions(&setec, "example").await, json!([2]));
-    // Twice is once too often.
+    // Deleting it a second time fails.
     assert_refused(&delete().await, 404, "version");
 }
 
@@ -209,7 +209,7 @@ async fn what_is_not_there_is_404() {
         assert_eq!(answer.status, 404, "{method} {body}: {}", answer.text());
         assert_is_short_text(&answer);
     }
-    // Deleting what isn't there succeeds.
+    // Deleting a missing secret succeeds.
     assert_eq!(
         setec
             .json("delete", json!({"Name": "other"}))
@@ -229,22 +229,22 @@ async fn a_put_activates_only_the_first_and_stores_no_value_twice() {
     assert_eq!(setec.put("example", b"three").await, 3);
     assert_eq!(active(&setec, "example").await, 1, "later puts do not activate");
 
-    // Equal to the active version's value, though that isn't the latest.
+    // The value equals the active version's, which is not the latest.
     assert_eq!(setec.put("example", b"one").await, 1);
-    // Equal to the latest's.
+    // The value equals the latest version's.
     assert_eq!(setec.put("example", b"three").await, 3);
     assert_eq!(versions(&setec, "example").await, json!([1, 2, 3]));
-    // Equal to neither: stored.
+    // A value that equals neither is stored.
     assert_eq!(setec.put("example", b"two").await, 4);
 
-    // The active version comes before the latest when both have the value.
+    // If both have the value, the active version is returned.
     setec
         .json("activate", json!({"Name": "example", "Version": 2}))
         .await
         .expect(200);
     assert_eq!(setec.put("example", b"two").await, 2);
 
-    // A destroyed version counts no more, and its number is not used again.
+    // A destroyed version is not compared, and its number is not reused.
     setec
         .json("delete-version", json!({"Name": "example", "Version": 4}))
         .await
@@ -264,7 +264,7 @@ async fn a_put_activates_only_the_first_and_stores_no_value_twice() {
         404
     );
 
-    // The empty value is a value.
+    // An empty value is valid.
     assert_eq!(
         setec
             .json("put", json!({"Name": "empty"}))
@@ -298,18 +298,18 @@ async fn create_version_makes_and_activates_exactly_that_version_once() {
         value(&setec, json!({"Name": "example"})).await,
         (b"seven".to_vec(), 7)
     );
-    // A lower number that never had a value.
+    // A lower number that was never used is allowed.
     create(3, "dGhyZWU=").await.expect(200);
     assert_eq!(
         value(&setec, json!({"Name": "example"})).await,
         (b"three".to_vec(), 3)
     );
-    // The next put is above the highest, and does not activate.
+    // The next put gets a number above the highest, and is not activated.
     assert_eq!(setec.put("example", b"eight").await, 8);
     assert_eq!(active(&setec, "example").await, 3);
     assert_eq!(versions(&setec, "example").await, json!([3, 7, 8]));
 
-    // 412 where the number has a value (the same one, too), and where it ever had one.
+    // 412 if the number has a value, even the same one, or ever had one.
     assert_refused(&create(7, "b3RoZXI=").await, 412, "used");
     assert_refused(&create(7, "c2V2ZW4=").await, 412, "used");
     setec
@@ -322,7 +322,7 @@ async fn create_version_makes_and_activates_exactly_that_version_once() {
     assert_refused(&create(8, "ZWlnaHQ=").await, 412, "used");
     assert_eq!(setec.json("info", json!({"Name": "example"})).await.status, 404);
 
-    // Beyond the last number a put is refused.
+    // A put fails once the highest possible number is used.
     create(u32::MAX.into(), "bGFzdA==").await.expect(200);
     let answer = setec
         .json("put", json!({"Name": "example", "Value": "b25lIG1vcmU="}))
@@ -340,8 +340,7 @@ async fn a_poller_hears_not_modified_only_about_the_value_that_it_has() {
             json!({"Name": "example", "Version": version, "UpdateIfChanged": true}),
         )
     };
-    // A node may answer polls from a state as old as the staleness bound: what follows a change is
-    // asked until it shows, of each node.
+    // Polls may be stale by up to the staleness bound, so after a change poll each node until it shows.
     let poll_until = async |version: u64, status: u16| {
         for _ in 0..3 * cluster.len() {
             eventually("the change shows", PATIENCE, async || {
@@ -367,11 +366,11 @@ async fn a_poller_hears_not_modified_only_about_the_value_that_it_has() {
     let unchanged = poll(1).await.expect(304);
     assert!(unchanged.body.is_empty(), "{}", unchanged.text());
     assert_eq!(unchanged.header("content-type"), "");
-    // 0 and absent are no condition, and neither is a version without the flag.
+    // The read is unconditional if the version is 0 or absent, or if the flag is not set.
     assert_eq!(poll(0).await.expect(200).value(), (b"one".to_vec(), 1));
     let without_flag = json!({"Name": "example", "Version": 1, "UpdateIfChanged": false});
     assert_eq!(value(&setec, without_flag).await, (b"one".to_vec(), 1));
-    // Whatever other version the caller has, also one that never was: the active one's value.
+    // For any other version, even one that never existed, the active value is returned.
     for other in [2, 3, 4_294_967_295] {
         assert_eq!(poll(other).await.expect(200).value(), (b"one".to_vec(), 1));
     }
@@ -382,7 +381,7 @@ async fn a_poller_hears_not_modified_only_about_the_value_that_it_has() {
     assert_eq!(poll_until(1, 200).await.value(), (b"two".to_vec(), 2));
     poll(2).await.expect(304);
 
-    // Unchanged polls leave no record; changed ones do.
+    // Only polls that return a value are audited.
     let disclosures = async || {
         let request = AuditListRequest {
             secret: Some("example".into()),
@@ -404,7 +403,7 @@ async fn a_poller_hears_not_modified_only_about_the_value_that_it_has() {
     poll(1).await.expect(200);
     assert_eq!(disclosures().await, before + 1);
 
-    // After a deletion there is nothing, and the next put's number is above the highest, active.
+    // After a deletion polls get 404. The next put continues the numbering and is active.
     let delete = || setec.json("delete", json!({"Name": "example"}));
     delete().await.expect(200);
     for had in [1, 2] {
@@ -417,7 +416,7 @@ async fn a_poller_hears_not_modified_only_about_the_value_that_it_has() {
         assert_eq!(poll(had).await.expect(200).value(), (b"three".to_vec(), 3));
     }
     poll(3).await.expect(304);
-    // The same value as before the deletion is a new version all the same.
+    // The value from before the deletion still gets a new version.
     delete().await.expect(200);
     assert_eq!(setec.put("example", b"three").await, 4);
     assert_eq!(poll_until(3, 200).await.value(), (b"three".to_vec(), 4));
@@ -460,11 +459,11 @@ async fn each_method_needs_its_own_grant_for_this_very_secret() {
             let body = |name: &str| match method {
                 "put" => json!({"Name": name, "Value": "c2Vjb25k"}),
                 "create-version" => json!({"Name": name, "Version": 100, "Value": "eA=="}),
-                // A version that isn't there is found missing only by those who have the right.
+                // Only an authorized caller learns that the version does not exist.
                 "activate" | "delete-version" => json!({"Name": name, "Version": 50}),
                 _ => json!({"Name": name}),
             };
-            // Deletes nothing that the others need.
+            // Do not delete a secret that the other cases need.
             let name = if method == "delete" {
                 "app/none"
             } else {
@@ -472,7 +471,7 @@ async fn each_method_needs_its_own_grant_for_this_very_secret() {
             };
             let answer = caller.json(method, body(name)).await;
             match (action, method) {
-                // Without any grant at all not even the empty list is answered.
+                // A caller without any grant cannot even get an empty list.
                 ("nothing", _) => assert_refused(&answer, 403, "access denied"),
                 (_, "list") => {
                     let listed = answer.expect(200).json();
@@ -493,7 +492,7 @@ async fn each_method_needs_its_own_grant_for_this_very_secret() {
                 }
                 _ => assert_refused(&answer, 403, "access denied"),
             }
-            // Elsewhere nobody may, and whether anything is there makes no difference.
+            // Other names are denied whether or not they exist.
             for elsewhere in ["other", "app", "missing"] {
                 if method != "list" {
                     assert_refused(&caller.json(method, body(elsewhere)).await, 403, "access denied");
@@ -501,13 +500,13 @@ async fn each_method_needs_its_own_grant_for_this_very_secret() {
             }
         }
     }
-    // Polling needs `get` as well, also when nothing changed.
+    // A poll needs `get`, even if nothing changed.
     let poll = json!({"Name": "app/a", "Version": 1, "UpdateIfChanged": true});
     let poller = |principal: &str| Setec::principal(&cluster, principal);
     assert_eq!(poller("uri:get").json("get", poll.clone()).await.status, 304);
     assert_eq!(poller("uri:info").json("get", poll).await.status, 403);
 
-    // Nobody at all.
+    // An unauthenticated caller.
     let nobody = Setec::new(&cluster, None);
     for (method, _) in METHODS {
         let answer = nobody.json(method, json!({"Name": "app/a", "Version": 1})).await;
@@ -573,7 +572,7 @@ async fn list_is_in_order_and_shows_only_what_the_caller_has_info_for() {
             "{accepted:?}"
         );
     }
-    // Ordered by bytes, with names that are prefixes of others and ones beyond ASCII.
+    // Names sort by bytes. These include prefixes of each other and non-ASCII names.
     let mut written = [
         "z", "team/b", "team/a/b", "team/a", "team/ä", "team", "Z", "a b", "a\"\\b", "*",
     ];
@@ -587,12 +586,12 @@ async fn list_is_in_order_and_shows_only_what_the_caller_has_info_for() {
         ["team/a", "team/a/b", "team/b", "team/ä", "z"]
     );
     assert_eq!(reader.call("list", "").await.expect(200).text(), "[]");
-    // Fetching is not looking: get does not imply info.
+    // `get` does not imply `info`, nor the reverse.
     reader.json("get", json!({"Name": "team/a"})).await.expect(200);
     assert_eq!(reader.json("info", json!({"Name": "team/a"})).await.status, 403);
     assert_eq!(team.json("get", json!({"Name": "team/a"})).await.status, 403);
 
-    // What was deleted is gone at once, what was put is there at once.
+    // The list reflects deletions and puts immediately.
     setec.json("delete", json!({"Name": "team/a"})).await.expect(200);
     setec.put("team/c", b"value").await;
     assert_eq!(
@@ -628,7 +627,7 @@ async fn fields_are_matched_without_regard_to_case_and_unknown_ones_ignored() {
 async fn names_and_values_are_kept_byte_for_byte() {
     let (_cluster, setec) = start(1).await;
     let longest = "é".repeat(512);
-    // Two spellings of one letter are two names.
+    // Names are not normalized, so two encodings of one letter are different names.
     for name in [
         "/",
         "//a//",
@@ -691,7 +690,7 @@ async fn both_versions_of_http_are_spoken() {
         assert!(!response.headers()["x-request-id"].is_empty());
         let poll = json!({"Name": "example", "Version": 1, "UpdateIfChanged": true});
         assert!(setec.json("get", poll).await.expect(304).body.is_empty());
-        // The connection is still good.
+        // The connection is still usable.
         setec.json("get", json!({"Name": "example"})).await.expect(200);
     }
 }
@@ -708,7 +707,7 @@ async fn outages_are_500_and_say_why_and_when_to_try_again() {
 
     let poll = json!({"Name": "example", "Version": 1, "UpdateIfChanged": true});
 
-    // No majority: reads, writes and looks, polls beyond the staleness bound as well.
+    // Without a quorum, reads, writes and metadata requests fail, and so do polls after the staleness bound.
     let others: Vec<usize> = (1..cluster.len()).collect();
     for node in others {
         cluster.kill(node).await;
@@ -752,9 +751,9 @@ async fn requests_over_the_rate_limit_are_429() {
         .await;
     Setec::administrator(&cluster).put("example", b"value").await;
     let eager = Setec::principal(&cluster, "uri:eager");
-    // The first opens the one connection that all the others share: a source may have 512.
+    // The first request opens the connection that the others share, because a source is limited to 512.
     assert_eq!(eager.json("get", json!({"Name": "example"})).await.status, 200);
-    // Polls are answered from memory, so that a slow disk does not keep them below the rate.
+    // Use polls, which are served from memory, so that a slow disk cannot keep the rate below the limit.
     let poll = json!({"Name": "example", "Version": 1, "UpdateIfChanged": true});
     let calls = (0..600).map(|_| eager.json("get", poll.clone()));
     let answers = futures::future::join_all(calls).await;
@@ -797,7 +796,7 @@ async fn a_sealed_node_answers_500_and_says_so() {
     }
 }
 
-/// The status, and short plain text that contains `reason`.
+/// Asserts the status and a short plain-text body that contains `reason`.
 #[track_caller]
 fn assert_refused(answer: &Answer, status: u16, reason: &str) {
     assert_eq!(answer.status, status, "{}", answer.text());
@@ -809,7 +808,7 @@ fn assert_refused(answer: &Answer, status: u16, reason: &str) {
     );
 }
 
-/// 500 with a reason in plain words, and when to try again.
+/// Asserts a 500 with this reason and a Retry-After header.
 #[track_caller]
 fn assert_outage(answer: &Answer, reason: &str) {
     assert_refused(answer, 500, reason);

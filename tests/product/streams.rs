@@ -1,5 +1,5 @@
-//! Streams as clients see them: every event once and in order, whatever becomes of nodes and connections,
-//! told only to whom it may be told, and at nobody else's cost.
+//! Audit and change streams. A client gets every event once and in order despite node and connection
+//! failures, sees only what it is authorized for, and cannot slow down other clients.
 
 use crate::crud::caller::Crud;
 use conclave_load::Target;
@@ -27,10 +27,10 @@ const AUDIT: &str = "/conclave/v1/audit/stream";
 const EVENTS: &str = "/conclave/v1/events/stream";
 const CLOSING: &str = "dev.conclave.stream.closing";
 const PRUNED: &str = "dev.conclave.stream.pruned";
-/// Its record is the last that is looked at.
+/// The secret whose put marks the end of a test's events.
 const LAST: &str = "the/last";
 
-/// A client of streams, with a certificate.
+/// A stream client with a certificate.
 #[derive(Clone)]
 struct Listener {
     http: reqwest::Client,
@@ -43,7 +43,7 @@ struct Stream {
     unread: String,
 }
 
-/// What stands between two empty lines.
+/// One server-sent event.
 #[derive(Debug)]
 struct Event {
     id: Option<u64>,
@@ -56,15 +56,17 @@ async fn whoever_is_cut_off_and_moves_sees_every_record_once_and_in_order() {
 }
 
 #[tokio::test]
-#[ignore = "takes minutes: see docs/testing.md"]
+#[ignore = "takes minutes: see docs/dev/testing.md"]
 async fn whoever_moves_sees_a_hundred_thousand_records_once_and_in_order() {
     move_while_nodes_fail(100_000).await;
 }
 
-/// While so many records are made, each node is killed once, and once cut off from the others.
+/// Follows the audit stream while `records` entries are written, and each node is killed once and partitioned
+/// once.
 async fn move_while_nodes_fail(records: usize) {
     let mut cluster = TestCluster::builder().with_network().start().await;
-    // Numbers begin once every node is known to give them; from here on one of them is missing now and then.
+    // Entries are numbered only once all nodes have reported support for it. Wait for that before any node
+    // goes down.
     let mut numbered = tokio::process::Command::from(cluster.command());
     let numbered = numbered.args(["audit", "checkpoint"]).output().await;
     let numbered = numbered.expect("it runs");
@@ -104,7 +106,7 @@ async fn move_while_nodes_fail(records: usize) {
     }
 }
 
-/// Reads some records at one node, at most so many, hangs up, and goes on at the next.
+/// Reads at most `most` entries from a node, disconnects, and resumes at the next node.
 async fn read_restlessly(listener: Listener, most: usize) -> Vec<Value> {
     let (mut seen, mut position) = (Vec::new(), 0);
     for turn in 0.. {
@@ -132,7 +134,7 @@ fn is_last(event: &Value) -> bool {
     event["subject"] == LAST
 }
 
-/// The ids of all records up to the last put, as the audit lists them.
+/// The IDs of all entries up to the last put, from the audit list.
 async fn recorded_until_last(cluster: &TestCluster) -> Vec<String> {
     let (client, mut ids) = (cluster.client(), Vec::new());
     let mut request = AuditListRequest {
@@ -199,7 +201,7 @@ async fn changes_are_told_to_whom_they_concern_without_who_made_them() {
     for hidden in ["confidential", "other", "dev://client", "127.0.0.1"] {
         assert!(!text.contains(hidden), "{hidden}: {text}");
     }
-    // Nor can it be asked for.
+    // The change stream cannot be filtered by principal either.
     let who = send(app.get(0, &format!("{EVENTS}?principal=cn:someone"))).await;
     who.expect(400);
     send(app.get(0, AUDIT)).await.expect(403);
@@ -217,7 +219,7 @@ async fn changes_are_told_to_whom_they_concern_without_who_made_them() {
     check_schema("audit-event", &records);
 }
 
-/// Also what is about other stores and tokens, and what somebody decided about.
+/// Includes events about other mounts and tokens, and events with a policy decision.
 #[tokio::test]
 async fn what_came_by_any_api_is_told_as_the_schemas_say() {
     const URI: &str = "openbao+kv2://kv/app";
@@ -230,7 +232,7 @@ async fn what_came_by_any_api_is_told_as_the_schemas_say() {
     crud.write(URI, json!({"a": "b"})).await.expect(200);
     cluster.client().put(LAST, b"value").await.expect("a put");
 
-    // In a cluster for development whoever shows no certificate sees every store.
+    // In a development cluster, a caller without a certificate sees every mount.
     let anybody = Listener {
         http: cluster.http(None),
         nodes: vec![cluster.api(0)],
@@ -276,7 +278,7 @@ async fn a_stream_ends_with_its_right_and_with_its_node_and_says_so() {
     std::fs::write(cluster.layout().grants(), less).expect("the grants are written");
     cluster.signal(0, Signal::HUP);
     let closing = eventually("the right is gone", PATIENCE, async || {
-        // Something is told, if it is not closed.
+        // Cause an event, in case the stream is still open.
         let put = cluster.client().put("a", b"value").await;
         put.map_err(|error| error.to_string())?;
         let event = stream.next().await.expect("it says why it ends");
@@ -304,7 +306,7 @@ async fn a_stream_ends_with_its_right_and_with_its_node_and_says_so() {
     assert_eq!(closing["data"], json!({"reason": "stopping"}));
     check_schema("stream-event", &[closing]);
 
-    // Nothing was missed, and both ends are recorded.
+    // No event was missed, and the closing of both streams is audited.
     cluster.restart(0).await;
     let after = place.expect("a number");
     let path = format!("{AUDIT}?after={after}&action=audit-read&principal=uri:conclave-dev://client");
@@ -317,7 +319,7 @@ async fn a_stream_ends_with_its_right_and_with_its_node_and_says_so() {
         .collect();
     assert_eq!(details, ["audit stream closed", "audit stream opened"]);
 
-    // So is by which grants the node goes on, in its own name.
+    // The node also audits the grants that it loaded, under its own name.
     let request = AuditListRequest {
         action: Some("operate".to_owned()),
         ..AuditListRequest::default()
@@ -335,8 +337,8 @@ async fn a_stream_ends_with_its_right_and_with_its_node_and_says_so() {
     assert_ne!(grants_when("unsealed as member 1"), grants_when("reloaded"));
 }
 
-/// By what WHATWG's document has an `EventSource` do: it connects again wherever a connection ended, and names the
-/// last number that it saw, until it is answered anything but 200.
+/// Mimics WHATWG's `EventSource`, which reconnects with the last event ID whenever a connection closes, until
+/// it gets a status other than 200.
 #[tokio::test]
 async fn a_page_stays_away_from_a_stream_that_is_over_and_leaves_one_record() {
     let cluster = TestCluster::builder().nodes(1).start().await;
@@ -370,7 +372,7 @@ async fn a_page_stays_away_from_a_stream_that_is_over_and_leaves_one_record() {
             let again = page.get(0, &path).header("last-event-id", &last);
             assert!(send(again).await.expect(204).body.is_empty());
         }
-        // Where something is left, it is told.
+        // Remaining events are still sent.
         let again = page.get(0, &format!("{EVENTS}?until_ms={until_ms}"));
         let rest = again
             .header("last-event-id", "1")
@@ -416,7 +418,7 @@ async fn what_cannot_be_told_is_refused_and_what_was_pruned_is_said() {
             .expect(400);
         assert!(answer.text().contains(said), "{}", answer.text());
     }
-    // A quarter of seven is one.
+    // A principal may have a quarter of the seven streams, which is one.
     let held = listener.open(0, AUDIT).await.expect("a stream");
     let refused = send(listener.get(0, AUDIT)).await.expect(503);
     assert!(refused.text().contains("limits.streams"), "{}", refused.text());
@@ -450,7 +452,7 @@ async fn whoever_resumes_where_records_are_being_pruned_misses_none_unsaid() {
     let listener = Listener::new(&cluster, &cluster.administrator());
     let load = Load::start(&cluster, 4);
     let (mut position, mut told, mut prunings) = (0, 0, 0);
-    // Each time it is a little farther behind. At first all that it missed is still there.
+    // The client falls further behind each time. At first none of the missed entries is pruned.
     for behind in (10..=200).step_by(10) {
         load.wait_for_more(behind).await;
         let path = format!("{AUDIT}?after={position}");
@@ -481,7 +483,7 @@ async fn clients_that_vanish_leave_nothing_behind() {
 }
 
 #[tokio::test]
-#[ignore = "takes minutes: see docs/testing.md"]
+#[ignore = "takes minutes: see docs/dev/testing.md"]
 async fn ten_thousand_clients_that_vanish_leave_nothing_behind() {
     vanish_and_leave_nothing(10_000).await;
 }
@@ -490,7 +492,7 @@ async fn vanish_and_leave_nothing(clients: usize) {
     let cluster = TestCluster::builder().nodes(1).start().await;
     let settings = cluster.settings(Some(&cluster.administrator()));
     let targets = Target::all(&settings, Target::HTTP_1).expect("the client's files are there");
-    // What a node keeps of the first is no leak.
+    // Warm up, because memory retained from the first clients is not a leak.
     vanish(&targets[0], 500).await;
     nothing_is_open(&cluster).await;
     let before = memory_kib(cluster.pid(0));
@@ -501,11 +503,11 @@ async fn vanish_and_leave_nothing(clients: usize) {
     assert!(after < before + MEMORY_BOUND_KIB, "{before} and {after} KiB");
 }
 
-/// Records of streams that were opened take some; a thousand connections that stayed would take more.
+/// Above the memory for the streams' audit entries, and below that of a thousand leaked connections.
 const MEMORY_BOUND_KIB: u64 = 32 << 10;
 
-/// So many clients connect, a few at once, and are gone: at once, after the handshake, within a request, or
-/// with an open stream.
+/// Connects this many clients, a few at a time. Each disconnects immediately, after the handshake,
+/// mid-request or with an open stream.
 async fn vanish(target: &Target, clients: usize) {
     const AT_ONCE: usize = 50;
     let mut tasks = JoinSet::new();
@@ -555,7 +557,7 @@ async fn nothing_is_open(cluster: &TestCluster) {
     .await;
 }
 
-/// Of a process, without the files that it maps.
+/// A process's resident memory, excluding mapped files.
 fn memory_kib(pid: u32) -> u64 {
     let status = std::fs::read_to_string(format!("/proc/{pid}/status")).expect("it runs");
     let line = status.lines().find_map(|line| line.strip_prefix("RssAnon:"));
@@ -571,7 +573,7 @@ async fn a_reader_that_never_reads_is_dropped_and_hurts_nobody() {
         .start()
         .await;
     let settings = cluster.settings(Some(&cluster.administrator()));
-    // It leaves room for nothing but the headers.
+    // A flow control window that lets only the headers through.
     let http = reqwest::Client::builder()
         .tls_backend_preconfigured(settings.tls().expect("the client's files are there"))
         .no_proxy()
@@ -619,7 +621,7 @@ async fn the_command_keeps_its_place_in_a_file() {
         let is_last = move |event: &Value| event["data"]["version"] == round * 10;
         for event in followed.until(is_last).await {
             let version = event["data"]["version"].as_u64().expect("a version");
-            // One that was printed just before it was killed comes again, and no other.
+            // Only the event that was printed just before the kill may be repeated.
             if versions.last() != Some(&version) {
                 versions.push(version);
             }
@@ -647,7 +649,7 @@ impl Listener {
             .request(Method::GET, format!("{}{path}", self.nodes[node]))
     }
 
-    /// Opens a stream, if the node does.
+    /// Opens a stream. Returns `None` if the node does not respond with 200.
     async fn open(&self, node: usize, path: &str) -> Option<Stream> {
         let response = self.get(node, path).send().await.ok()?;
         (response.status() == 200).then(|| Stream {
@@ -658,7 +660,7 @@ impl Listener {
 }
 
 impl Stream {
-    /// What it says next; `None` once it has ended.
+    /// The next event, or `None` once the stream has closed.
     async fn next(&mut self) -> Option<Event> {
         loop {
             if let Some((block, rest)) = self.unread.split_once("\n\n") {
@@ -678,7 +680,7 @@ impl Stream {
         }
     }
 
-    /// The next so many events.
+    /// Reads the next `count` events.
     async fn events(&mut self, count: usize) -> Vec<Value> {
         let mut events = Vec::new();
         while events.len() < count {
@@ -689,7 +691,7 @@ impl Stream {
     }
 }
 
-/// `conclave … follow`, until dropped.
+/// A running `conclave … follow`, which is killed when dropped.
 struct Followed {
     _command: Child,
     lines: Lines<BufReader<ChildStdout>>,
@@ -708,7 +710,7 @@ impl Followed {
         }
     }
 
-    /// What it prints, up to and with the first event that is the last. Kills it then.
+    /// Reads its events up to and including the first that matches `is_last`, and then kills it.
     async fn until(mut self, is_last: impl Fn(&Value) -> bool) -> Vec<Value> {
         let mut events: Vec<Value> = Vec::new();
         while !events.last().is_some_and(&is_last) {
@@ -721,7 +723,7 @@ impl Followed {
     }
 }
 
-/// What the first node says of itself.
+/// The value of a metric series on the first node.
 async fn metric(cluster: &TestCluster, series: &str) -> String {
     let url = format!("http://127.0.0.1:{}/metrics", cluster.node(0).ports.metrics);
     let scraped = cluster.http(None).get(url).send().await.expect("scraped");
@@ -732,7 +734,7 @@ async fn metric(cluster: &TestCluster, series: &str) -> String {
     value.expect("it is counted").to_owned()
 }
 
-/// Checks events against a schema that is published.
+/// Validates events against a published JSON schema.
 fn check_schema(name: &str, events: &[Value]) {
     const PROGRAM: &str = "import json, sys; from jsonschema import Draft202012Validator as V; \
                            s = json.load(open(sys.argv[1])); V.check_schema(s); \

@@ -1,5 +1,5 @@
-//! What no route takes: in plain text everywhere but below `/v1/`, `/secret-manager/`, `/api/secrets/` and `/api/v2/`, where
-//! Vault's, Scaleway's, the CRUD and Tailscale's API answer everything.
+//! Requests that match no route. The error is plain text, except below `/v1/`, `/secret-manager/`,
+//! `/api/secrets/` and `/api/v2/`, where it has the format of the Vault, Scaleway, CRUD or Tailscale API.
 
 use conclave_testkit::{
     TestCluster,
@@ -30,7 +30,7 @@ async fn each_apis_clients_are_told_in_its_form_that_nothing_is_there() {
     }
     for path in ["/v1", "/v1/", "/v1/nothing/at/all"] {
         let answer = send(caller.bare(Method::GET, path)).await;
-        // Who has no token is not told what there is.
+        // Without a token, the response does not reveal which paths exist.
         assert_eq!(answer.status, 403, "{path}");
         assert!(answer.json()["errors"].is_array(), "{path}: {}", answer.text());
     }

@@ -1,7 +1,8 @@
-//! Rules for the workspace that Cargo cannot enforce: who may depend on what, and what every crate must look like.
+//! Workspace rules that Cargo cannot enforce: allowed dependencies, crate size, and conventions for every
+//! crate.
 //!
-//! Above all, `conclave-cluster` and the crates below it have no cipher for data (rule 1 of docs/architecture.md). TLS
-//! between nodes is rustls' own matter.
+//! Above all, `conclave-cluster` and the crates below it have no cipher for data (rule 1 of
+//! docs/architecture.md). TLS between nodes is left to rustls.
 
 use conclave_testkit::repository;
 use serde_json::Value;
@@ -12,7 +13,7 @@ use std::{
     process::Command,
 };
 
-/// Below the edge no crate of these may be a dependency, directly or through others.
+/// Ciphertext-only crates must not depend on these, directly or transitively.
 const CIPHERS: [&str; 22] = [
     "aead",
     "aegis",
@@ -37,9 +38,9 @@ const CIPHERS: [&str; 22] = [
     "tink-core",
     "xsalsa20poly1305",
 ];
-/// These hold ciphers and are there for TLS only: through rustls, never directly.
+/// Crates with ciphers that ciphertext-only crates may use through rustls, but never directly.
 const ONLY_FOR_TLS: [&str; 3] = ["ring", "aws-lc-rs", "aws-lc-sys"];
-/// What source below the edge must not say.
+/// Strings that must not occur in the source of ciphertext-only crates.
 const WORDS: [&str; 8] = [
     "ring::aead",
     "ring::cipher",
@@ -160,7 +161,7 @@ fn every_crate_says_what_it_may_depend_on() {
     );
 }
 
-/// A crate is compiled as a whole, so its size decides how long an edit takes to test.
+/// A crate is compiled as a whole, so its size determines how long an edit takes to test.
 #[test]
 fn no_crate_is_too_large() {
     for directory in product_crates() {
@@ -231,8 +232,8 @@ fn fuzz_targets_and_corpora_match_one_to_one() {
     assert_eq!(targets, corpora);
 }
 
-/// Each package's normal and build dependencies as resolved, and those of its tests if it is only tests. Packages are told
-/// apart by id, since two versions of a crate may have different dependencies.
+/// Each package's resolved normal and build dependencies, plus the dev-dependencies of test-only packages.
+/// Packages are keyed by ID, because two versions of a crate may have different dependencies.
 struct Dependencies {
     names: BTreeMap<String, String>,
     of: BTreeMap<String, BTreeSet<String>>,

@@ -1,13 +1,15 @@
-//! Whoever takes a disk learns no value, no name, no caller and no caller's address: after a workload
-//! with marked ones, no mark lies in any data directory, in clear or in base64, hexadecimal or
-//! UTF-16 (an address also as the bytes that codecs make of it), neither in the files as they lie nor
-//! in the state's records as RocksDB's own readers give them (where no block's edge runs through a mark). The log's
-//! records lie in its files as they are.
+//! Encryption at rest: a stolen disk reveals no value, name, caller or caller address.
 //!
-//! Whether the search would find a leak is tried in three ways: every mark is planted in every
-//! encoding, as a file and in records of the state; the same nodes go through the same workload
-//! with an edge that leaks what it copies; and a real node runs under an edge that forgot to seal, so
-//! that the marks take the way into records which a leak in a build would take.
+//! A workload uses recognizable marker strings for all of these. No marker may then occur in any data
+//! directory as plaintext, base64, hex or UTF-16, nor an address in binary form. The search covers the raw
+//! files, which include the Raft log's records, and the database rows as RocksDB reads them, because a block
+//! boundary could split a marker.
+//!
+//! Three controls show that the search would find a leak:
+//! - Every marker is planted in every encoding, in a file and in database rows.
+//! - The workload runs with a preloaded library that leaks what the process copies.
+//! - A real node runs under an API layer that does not encrypt, so the markers reach storage as a real bug
+//!   would send them.
 
 mod machines;
 mod secret_manager;
@@ -34,7 +36,7 @@ use std::{
 };
 use tokio::time::Instant;
 
-/// No part of them occurs in the product or in random bytes.
+/// The markers. No part of them occurs in the product or in random bytes.
 const NAME: &str = "qzx-marked-name/alpha";
 const REFUSED_NAME: &str = "qzx-marked-name/refused";
 const MISSING_NAME: &str = "qzx-marked-name/missing";
@@ -61,7 +63,7 @@ const MARKS: [&str; 20] = [
     MISSING_NAME,
     VALUE,
     DESTROYED_VALUE,
-    // Without the types, which are words of the product.
+    // Principals without their type prefixes, which also occur in the product.
     "qzx-marked-actor://app",
     "qzx-marked-stranger@example.org",
     ADDRESS,
@@ -89,7 +91,7 @@ async fn no_mark_lies_on_any_disk() {
         .chain(given_out.iter().map(String::as_str))
         .collect();
 
-    // Neither logs nor metrics name secrets or values, and metrics no persons.
+    // Logs and metrics contain no secret names or values, and metrics contain no principals.
     let persons = [
         "qzx-marked-actor://app",
         "qzx-marked-stranger@example.org",
@@ -101,7 +103,7 @@ async fn no_mark_lies_on_any_disk() {
     ];
     let said = marks.iter().filter(|mark| !persons.contains(mark));
     let said = Search::for_marks(&said.copied().collect::<Vec<_>>());
-    // A project is known by its id to whoever configures nodes, and metrics say of which one they tell.
+    // The project ID is exempt: it is in the node's configuration and in metric labels.
     let shown_by_none = marks.iter().filter(|mark| **mark != secret_manager::PROJECT);
     let shown_by_none = Search::for_marks(&shown_by_none.copied().collect::<Vec<_>>());
     for node in 0..cluster.len() {
@@ -127,7 +129,7 @@ async fn no_mark_lies_on_any_disk() {
             found.files,
             found.bytes
         );
-        // It did read the records: what must lie there in clear, nodes' own addresses, is seen.
+        // A control: the search finds the node's own address, which is stored in plaintext.
         let own = format!("127.0.0.1:{}", cluster.node(node).ports.cluster);
         let control = Search::for_marks(&[&own]).through(copied);
         let shown: Vec<&String> = control.marks.keys().collect();
@@ -139,7 +141,7 @@ async fn no_mark_lies_on_any_disk() {
         }
     }
 
-    // Planted in every encoding, in a file and in the state's records, each is found.
+    // A control: markers planted in a file and in database rows are found in every encoding.
     let planted = scratch.path().join("copy-1");
     let encodings: Vec<Needle> = marks.iter().flat_map(|mark| encodings_of(mark)).collect();
     let file = planted.join("planted");
@@ -166,14 +168,14 @@ async fn no_mark_lies_on_any_disk() {
     }
 }
 
-/// The same workload and the same search find every node's leak.
+/// A control: with a leak injected, the same workload and search find it.
 #[tokio::test]
 async fn an_edge_that_leaks_what_it_copies_is_found() {
     let (mut cluster, _) = after_the_workload(Some(preloadable("leak"))).await;
     let scratch = tempfile::tempdir().expect("a temporary folder");
     let search = Search::for_marks(&MARKS);
     let copies = copies_of_disks(&mut cluster, scratch.path()).await;
-    // Callers asked these two.
+    // The workload's requests went to these two nodes.
     for copied in &copies[..2] {
         let marks = search.through(copied).marks;
         let leaked = marks.get(&format!("file {LEAK}"));
@@ -269,7 +271,7 @@ async fn an_edge_that_forgets_to_seal_is_found() {
     }
 }
 
-/// How the places begin, and what they name, where records of the log and of the state were looked at.
+/// The prefix and a substring of the locations that the search reports for the Raft log and for the database.
 const LOG: [&str; 2] = ["file log/", ".segment"];
 const STATE: [&str; 2] = ["record of", "state"];
 
@@ -277,11 +279,11 @@ fn lies_in(place: &str, [begins, names]: [&str; 2]) -> bool {
     place.starts_with(begins) && place.contains(names)
 }
 
-/// A file of a data directory that only a leaking edge makes.
+/// The file that the injected leak writes in a data directory.
 const LEAK: &str = "leaked";
 
-/// Three nodes that went through everything, under an edge that leaks if a library makes it so; and what they gave out for
-/// people to present.
+/// Runs the workload on three nodes, with the `leaking` library preloaded if given. Also returns the
+/// credentials that were issued.
 async fn after_the_workload(leaking: Option<PathBuf>) -> (TestCluster, Vec<String>) {
     let mut cluster = TestCluster::builder()
         .nodes(3)
@@ -306,9 +308,9 @@ async fn after_the_workload(leaking: Option<PathBuf>) -> (TestCluster, Vec<Strin
         cluster.spawn(node);
     }
     cluster.wait_until_serving().await;
-    // That takes a cluster whose nodes are all known to run this version.
+    // This requires every node to have reported the current state machine version.
     let root = cluster.succeed(&["vault", "root-token"]);
-    // One misses most of it, and gets it by another way.
+    // One node misses most of the workload and has to catch up.
     cluster.kill(2).await;
     let mut given_out = workload(&cluster, root.trim()).await;
     given_out.push(root.trim().to_owned());
@@ -324,7 +326,8 @@ async fn after_the_workload(leaking: Option<PathBuf>) -> (TestCluster, Vec<Strin
     (cluster, given_out)
 }
 
-/// Everything that a caller can do with a marked secret, also without success. Answers what was given out to be presented.
+/// Runs every operation on marked secrets, including ones that fail. Returns the credentials that were
+/// issued.
 async fn workload(cluster: &TestCluster, root: &str) -> Vec<String> {
     let address = ADDRESS.parse().expect("an address of loopback");
     let actor = requests::http_from(cluster, &cluster.identity(ACTOR), address);
@@ -368,7 +371,7 @@ async fn workload(cluster: &TestCluster, root: &str) -> Vec<String> {
     let mut given_out = programs(cluster, &actor, root).await;
     given_out.extend(secret_manager::workload(cluster, &actor).await);
     given_out.extend(machines::workload(cluster).await);
-    // Enough of it that files are written and the log is purged; one value crosses blocks.
+    // Write enough to flush files and purge the log. One value spans several blocks.
     for round in 0..40 {
         let text = VALUE.repeat(if round == 0 { 20_000 } else { 1_000 }) + &round.to_string();
         let body = json!({"Name": format!("{NAME}/{round}"), "Value": value(&text)});
@@ -380,7 +383,7 @@ async fn workload(cluster: &TestCluster, root: &str) -> Vec<String> {
     )
     .await;
     assert_eq!(status.as_u16(), 200);
-    // The marks did get where they could leak: an auditor reads them all.
+    // A control: the markers did reach the cluster, because the audit log shows them all.
     let records = requests::audit(cluster).await;
     let seen = |secret: &str, principal: &str| {
         records.iter().any(|record| {
@@ -397,8 +400,8 @@ async fn workload(cluster: &TestCluster, root: &str) -> Vec<String> {
     given_out
 }
 
-/// What an API for programs knows: namespaces, mounts, policies, users, roles, what they log in with and get for it, and
-/// what is handed over. Answers all that somebody was given to present.
+/// The Vault part of the workload: namespaces, mounts, policies, users, roles, logins and response wrapping.
+/// Returns the credentials that were issued.
 async fn programs(cluster: &TestCluster, http: &reqwest::Client, root: &str) -> Vec<String> {
     let ask = async |token: &str, path: &str, wrap_for: &str, body: serde_json::Value| {
         let request = http.post(format!("{}/v1/{path}", cluster.api(0)));

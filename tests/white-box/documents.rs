@@ -1,5 +1,5 @@
-//! What every Markdown file says that a program can check: links and their anchors, paths of the repository,
-//! commands with their options, settings. Each check is tried on a fault, too.
+//! Checks of every Markdown file: links and anchors, repository paths, commands and their options, and
+//! settings. Each check is also tested on a faulty document.
 
 use clap::{Command, CommandFactory};
 use conclave::command::CommandLine;
@@ -10,15 +10,15 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// A document, and what is checked in it.
+/// A Markdown file, split into prose and code blocks.
 struct Document {
     path: PathBuf,
-    /// Without blocks of code.
+    /// The text without its code blocks.
     prose: String,
     blocks: Vec<Block>,
 }
 
-/// A block of code.
+/// A fenced code block.
 struct Block {
     language: String,
     text: String,
@@ -103,7 +103,7 @@ fn check_all(faults: impl Fn(&Document) -> Vec<String>) {
     assert!(found.is_empty(), "{}", found.join("\n"));
 }
 
-/// Every Markdown file but those that lie in what was built or brought.
+/// Every Markdown file, except those in build output and installed packages.
 fn documents() -> Vec<Document> {
     let (mut folders, mut found) = (vec![root().to_owned()], Vec::new());
     while let Some(folder) = folders.pop() {
@@ -175,7 +175,7 @@ impl Document {
         text.is_ok_and(|text| Self::new(target, &text).anchors().any(|known| known == anchor))
     }
 
-    /// What its headings are called in links, as GitHub and others make it.
+    /// The anchors of the headings, as GitHub generates them.
     fn anchors(&self) -> impl Iterator<Item = String> {
         let headings = self.prose.lines().filter(|line| line.starts_with('#'));
         headings.map(|heading| {
@@ -190,9 +190,9 @@ impl Document {
         })
     }
 
-    /// What stands in back quotes.
+    /// The inline code spans.
     fn quoted(&self) -> impl Iterator<Item = String> {
-        // In a paragraph they may go on in the next line.
+        // A span may continue on the next line of its paragraph.
         let paragraphs = self.prose.split("\n\n");
         paragraphs
             .flat_map(|paragraph| paragraph.split('`').skip(1).step_by(2))
@@ -229,7 +229,7 @@ impl Document {
         missing.map(|path| format!("{path} is not there")).collect()
     }
 
-    /// Of `conclave` and of `make`, in examples and in back quotes.
+    /// The invalid `conclave` and `make` commands in code blocks and inline code.
     fn unknown_commands(&self, program: &Program) -> Vec<String> {
         let examples = self.blocks.iter().flat_map(Block::commands);
         let quoted = self
@@ -256,7 +256,7 @@ impl Document {
     }
 }
 
-/// Whether it looks like `section.key`, of a section that there is, and there is no such key.
+/// Whether `name` looks like `section.key` with an existing section and an unknown key.
 fn names_no_setting(name: &str) -> bool {
     let is_word = |text: &str| {
         text.chars()
@@ -269,12 +269,12 @@ fn names_no_setting(name: &str) -> bool {
         return false;
     };
     let is_file = ["json", "jsonl", "key", "pem", "toml"].contains(&key);
-    // Keys without a default are in no configuration that could be looked at, so each is tried.
+    // A serialized configuration lacks the keys that have no default, so try to parse each key.
     let is_unknown = |text: String| {
         let fault = toml::from_str::<Config>(&text).err();
         fault.is_some_and(|fault| fault.message().contains("unknown field"))
     };
-    // Some values look like that too.
+    // Some values have the same form.
     let defaults = toml::to_string(&Config::default()).expect("a configuration can be written");
     let is_value = defaults.contains(&format!("\"{name}\""));
     !is_file
@@ -284,7 +284,7 @@ fn names_no_setting(name: &str) -> bool {
 }
 
 impl Block {
-    /// What is typed in an example: in `sh` every line, in `console` what follows a prompt.
+    /// The command lines of an example: every line of `sh`, and the text after a prompt in `console`.
     fn commands(&self) -> Vec<String> {
         let mut lines = Vec::new();
         for line in self.text.replace("\\\n", " ").lines() {
@@ -302,9 +302,9 @@ impl Block {
     }
 }
 
-/// The commands that a shell would run for a line, each as its words, from the program on.
+/// Splits a shell line into simple commands, each as its words starting with the program.
 fn simple_commands(line: &str) -> Vec<Vec<String>> {
-    // Quoted text is one word, and of no interest but for that.
+    // Quoted text becomes a single word. Its content does not matter.
     let (mut words, mut word, mut quote) = (vec![Vec::new()], String::new(), None);
     let end_word = |word: &mut String, words: &mut Vec<Vec<String>>| {
         if !word.is_empty() {
@@ -315,7 +315,7 @@ fn simple_commands(line: &str) -> Vec<Vec<String>> {
     while let Some(letter) = letters.next() {
         match (quote, letter) {
             (Some(open), _) if letter == open => quote = None,
-            // A command within double quotes is run, too.
+            // Command substitution also runs inside double quotes.
             (Some('"'), '$') if letters.peek() == Some(&'(') => quote = None,
             (Some(_), _) => word.push('_'),
             (None, '\'' | '"') => {
@@ -342,7 +342,7 @@ fn simple_commands(line: &str) -> Vec<Vec<String>> {
         .collect()
 }
 
-/// What can be typed.
+/// The commands that exist: the CLI's definition and the Makefile.
 struct Program {
     conclave: Command,
     makefile: String,
@@ -356,7 +356,7 @@ impl Program {
         Self { conclave, makefile }
     }
 
-    /// What is wrong with a command, if it is ours.
+    /// The problem with a `conclave` or `make` command, if any.
     fn fault(&self, words: &[String]) -> Option<String> {
         let (program, arguments) = words.split_first()?;
         match program.rsplit('/').next()? {
@@ -379,7 +379,7 @@ impl Program {
         let mut command = &self.conclave;
         let mut arguments = arguments.iter();
         while let Some(word) = arguments.next() {
-            // A placeholder, or what was left out.
+            // A placeholder or an ellipsis.
             let is_open =
                 word.contains('…') || word.chars().all(|letter| letter.is_uppercase() || letter == '_');
             let option = word.split('=').next().expect("there is a first part");

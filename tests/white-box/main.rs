@@ -1,6 +1,8 @@
-//! White-box tests: they read what a node stored, call server crates beside a running node, or check the repository.
+//! White-box tests: they read what a node stored, call server crates next to a running node, or check the
+//! repository.
 //!
-//! May depend on every crate. A test that only needs the binary belongs in `tests/product`, which compiles less often.
+//! May depend on every crate. A test that only needs the binary belongs in `tests/product`, which compiles
+//! less often.
 
 mod architecture;
 mod blind_disk;

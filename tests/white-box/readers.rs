@@ -1,4 +1,4 @@
-//! Every input that takes PEM, a token or a JWT is given the same table of variants.
+//! Parsing of PEM, tokens and JWTs: every input that takes one is tested with the same table of variants.
 
 use conclave_client::Client;
 use conclave_config::{Config, CrudSection};
@@ -43,7 +43,7 @@ const PEM_VARIANTS: [Variant; 10] = [
     }),
 ];
 
-/// Damage to the last block of a bundle. Accepting the bundle would lose that block silently.
+/// Corruptions of a bundle's last block. Accepting the bundle would lose that block silently.
 const PEM_DAMAGE: [Variant; 4] = [
     ("truncated", |pem| pem[..pem.len() / 2].to_owned()),
     ("text before BEGIN", |pem| format!("ca: {pem}")),

@@ -1,4 +1,5 @@
-//! What a released build stored opens whole in this one. `tests/released/make` made it, and says how.
+//! Upgrade from storage format 1: this build reads everything that a released build stored.
+//! `tests/released/make` created the fixtures.
 
 use bytes::Bytes;
 use conclave_client::Client;
@@ -12,10 +13,10 @@ use std::{
     process::{Command, Output, Stdio},
 };
 
-/// Format 1, rules 6.
+/// Storage format 1, state machine version 6.
 const FORMAT_1: &str = "format-1";
 
-/// A secret as it has to come back.
+/// The expected state of a secret in the fixture.
 struct Stored {
     name: &'static str,
     versions: &'static [u32],
@@ -44,7 +45,7 @@ async fn released_data_directories_open_and_go_on() {
         assert_holds(&cluster.client_of(node), SECRETS.iter().chain([&LAST])).await;
     }
 
-    // Who did what is there too, and what was signed then is continued.
+    // The audit log is intact, and continues the checkpoint that the released build signed.
     let listed = text(&run(&cluster, &["audit", "list", "--limit", "0"]).await);
     assert!(listed.contains("nothing/here"), "{listed}");
     assert!(listed.contains("app/after-kill"), "{listed}");
@@ -69,7 +70,7 @@ async fn released_data_directories_open_and_go_on() {
     ];
     run(&cluster, &verify).await;
 
-    // And it can be written to: at the next number, and on every node.
+    // Writes continue with the next version number, and all replicas agree.
     let client = cluster.client();
     assert_eq!(client.put("app/password", b"fourth").await, Ok(4));
     run(&cluster, &["seal", "rotate", "--wait"]).await;
@@ -81,10 +82,11 @@ async fn released_data_directories_open_and_go_on() {
     .await;
 }
 
-/// The first start stores the log anew and gives the state further tables. It is ended at each of its syncs in turn.
+/// The first start converts the Raft log and adds column families. The test interrupts it at each sync in
+/// turn.
 #[tokio::test]
 async fn a_first_start_on_released_data_may_be_killed_or_lose_power_at_any_step() {
-    // It was killed, so that a part of its log is in no table yet.
+    // This node was killed, so part of its Raft log is only in RocksDB's write-ahead log.
     const NODE: usize = 2;
     let mut cluster = nodes_without_data(TestCluster::builder().with_faults()).await;
     let data_dir = cluster.node(NODE).data_dir.clone();
@@ -120,7 +122,7 @@ async fn a_first_start_on_released_data_may_be_killed_or_lose_power_at_any_step(
     }
 }
 
-/// Each record of the log, and the digest of the state once all of that is applied.
+/// Returns every log record, and the state digest after applying them all.
 fn all_in(data_dir: &Path) -> (BTreeMap<Vec<u8>, Vec<u8>>, [u8; 32]) {
     let engine = SegmentDisk::within(data_dir).open().expect("the log opens");
     let mut records = BTreeMap::new();
@@ -161,7 +163,7 @@ async fn a_released_export_is_verified() {
     assert!(text(&verified).contains("\"records\""), "{verified:?}");
 }
 
-/// Three nodes with new certificates and ports, and the seal key that opens what is stored.
+/// Three stopped nodes with new certificates and ports, and the fixture's seal key.
 async fn nodes_without_data(builder: Builder) -> TestCluster {
     let cluster = builder.start_only(&[]).start().await;
     let key = fs::read(released(FORMAT_1).join("seal.key")).expect("the seal key");
@@ -207,7 +209,7 @@ pub fn released(format: &str) -> PathBuf {
     conclave_testkit::repository().join("tests/released").join(format)
 }
 
-/// Gives a node the data directory that was released.
+/// Unpacks a fixture's data directory for a node.
 pub fn unpack(cluster: &TestCluster, format: &str, node: usize) {
     let archive = &released(format).join(format!("node-{}.tar.xz", node + 1));
     let folder = cluster.node(node).config.parent().expect("the node's folder");
@@ -225,7 +227,7 @@ pub fn unpack(cluster: &TestCluster, format: &str, node: usize) {
     );
 }
 
-/// Runs the command without holding up the test's own tasks; it has to succeed.
+/// Runs the CLI without blocking the test's other tasks, and asserts that it succeeds.
 pub async fn run(cluster: &TestCluster, arguments: &[&str]) -> Output {
     let mut command = tokio::process::Command::from(cluster.command());
     let output = command

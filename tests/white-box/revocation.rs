@@ -1,5 +1,6 @@
-//! A stolen certificate is refused by every node, at once and for good: a client's, a node's, on connections
-//! that are open, by sealed nodes, after restarts. And whoever has an authority of his own brings its lists.
+//! Certificate revocation. Every node rejects a revoked client or node certificate immediately and
+//! permanently: on open connections, while sealed, and after restarts. Also covers the CRLs of an external
+//! CA.
 
 use crate::lone_node;
 use conclave_cluster::{
@@ -36,7 +37,7 @@ use std::{
 use x509_parser::prelude::{FromDer, X509Certificate};
 
 const APP: &str = "uri:app";
-/// Within which every node refuses; far more on a busy machine.
+/// The time within which every node must reject a certificate, with a large margin for busy hosts.
 const BRIEFLY: Duration = Duration::from_secs(20);
 
 #[tokio::test]
@@ -90,7 +91,7 @@ async fn a_stolen_client_certificate_is_refused_by_every_node_for_good() {
         until_refused(&cluster, node).await;
         let again = health(&cluster, node, http).await;
         assert!(again.is_err(), "an open connection to node {node} still serves");
-        // Another certificate of the same name.
+        // Another certificate for the same principal still works.
         health(&cluster, node, &cluster.http(Some(&renewed)))
             .await
             .expect("the new certificate");
@@ -106,7 +107,7 @@ async fn a_stolen_client_certificate_is_refused_by_every_node_for_good() {
         b"value"
     );
 
-    // Twice is as once, by the fingerprint as openssl shows it too.
+    // Revocation is idempotent, and accepts a fingerprint in openssl's format.
     let pairs: Vec<&str> = (0..32).map(|byte| &fingerprint[2 * byte..2 * byte + 2]).collect();
     let said = cluster.succeed(&["pki", "revoke", "--fingerprint", &pairs.join(":").to_uppercase()]);
     assert!(said.contains("before"), "{said}");
@@ -137,7 +138,7 @@ async fn a_stolen_client_certificate_is_refused_by_every_node_for_good() {
         "{recorded:#?}"
     );
 
-    // Nobody else may, and not one's own by mistake.
+    // Other principals cannot revoke, and callers cannot revoke their own certificate by mistake.
     let refused = cluster
         .command_as(Some(&renewed))
         .args(["pki", "revoke", file])
@@ -162,7 +163,7 @@ async fn a_stolen_client_certificate_is_refused_by_every_node_for_good() {
         until_refused(&cluster, node).await;
     }
 
-    // A cluster that is founded on a backup refuses what was revoked before.
+    // A restored cluster keeps the revocations in the backup.
     let backup = cluster.path().join("backup");
     let backup = backup.to_str().expect("a path in UTF-8");
     cluster.succeed(&["backup", backup]);
@@ -269,7 +270,7 @@ async fn lists_of_an_authority_are_read_again_and_what_cannot_be_read_changes_no
     let key = KeyPair::from_pem(&fs::read_to_string(key).expect("the CA's key")).expect("a key");
     let issuer =
         Issuer::from_ca_cert_pem(&fs::read_to_string(certificate).expect("the CA"), key).expect("the CA");
-    // Long out of date, as when a nightly job fails.
+    // The CRL is long out of date, as when the job that publishes it fails.
     let publish = |revoked: &[&Identity]| {
         let revoked = revoked.iter().map(|identity| RevokedCertParams {
             serial_number: serial_of(&identity.certificate),
@@ -324,7 +325,7 @@ async fn lists_of_an_authority_are_read_again_and_what_cannot_be_read_changes_no
     assert!(requests::log(&cluster, 0).contains("clients.crl: "));
 }
 
-/// Knowledge of revocations that is younger than a round trip is never to be had.
+/// A node cannot know the revocations more recently than one round trip ago, whatever the staleness bound.
 #[tokio::test]
 async fn callers_with_a_certificate_are_served_however_fresh_polls_have_to_be() {
     let cluster = TestCluster::builder()
@@ -343,7 +344,7 @@ async fn callers_with_a_certificate_are_served_however_fresh_polls_have_to_be() 
     }
 }
 
-/// Who repairs a cluster needs to see its members, though this node cannot know any more whose certificate is revoked.
+/// An operator who repairs a cluster must see its members, even on a node whose revocation list is stale.
 #[tokio::test]
 async fn a_node_that_was_cut_off_lists_members_and_certificates() {
     let mut cluster = TestCluster::builder().nodes(3).start().await;
@@ -368,7 +369,7 @@ async fn a_node_that_was_cut_off_lists_members_and_certificates() {
     assert!(certificates.lines().count() > 1, "{certificates}");
 }
 
-/// Somebody with a node's certificate and without keys deletes what is stored.
+/// An attacker with a node certificate but no keys deletes the stored revocations.
 #[tokio::test]
 async fn nobody_takes_a_revocation_back() {
     let folder = tempfile::tempdir().expect("a folder");
@@ -444,7 +445,7 @@ async fn nobody_takes_a_revocation_back() {
     cluster.shutdown(Duration::from_secs(1)).await;
 }
 
-/// Whoever may operate the cluster revokes what he invented.
+/// An operator revokes many made-up fingerprints.
 #[tokio::test]
 async fn invented_certificates_take_no_place_from_stolen_ones() {
     let folder = tempfile::tempdir().expect("a folder");
@@ -480,7 +481,7 @@ async fn invented_certificates_take_no_place_from_stolen_ones() {
     let fingerprint = Fingerprint::of(&strange);
     let refused = revocations.revoke(fingerprint, &[strange], soon()).await;
     assert!(refused.is_err(), "another CA's");
-    // Somebody showed it, so its authority was trusted.
+    // A client presented this certificate, so a trusted CA issued it.
     let by = ShownBy::Client("127.0.0.1:1".into());
     drop(certificates.in_use(fingerprint, APP.into(), by, SystemTime::now()));
     let done = revocations.revoke(fingerprint, &[], soon()).await;
@@ -488,7 +489,7 @@ async fn invented_certificates_take_no_place_from_stolen_ones() {
     cluster.shutdown(Duration::from_secs(1)).await;
 }
 
-/// A laptop is opened again, a virtual machine resumed.
+/// The host was suspended and resumed, like a laptop or a virtual machine.
 #[tokio::test]
 async fn after_a_suspension_what_was_known_is_old() {
     struct Suspended(SystemClocks, Arc<AtomicU64>);
@@ -504,7 +505,7 @@ async fn after_a_suspension_what_was_known_is_old() {
     let suspended_ms = Arc::new(AtomicU64::new(0));
     let clocks = Suspended(SystemClocks::default(), suspended_ms.clone());
     let cluster = lone_node::start_with(folder.path(), |parts| parts.clocks = Arc::new(clocks)).await;
-    // Long enough that nothing is confirmed anew while this test looks.
+    // The bound is long enough that no new confirmation happens during the test.
     let revocations = follow(&cluster, &Arc::default(), &[], 8 * PATIENCE);
     let now = tokio::time::Instant::now;
     assert!(revocations.are_known(now() + PATIENCE).await);
@@ -524,7 +525,7 @@ fn follow(
     Revocations::follow(cluster.clone(), certificates.clone(), authorities.to_vec(), bound).expect("a state")
 }
 
-/// A certificate of [`APP`], one of several.
+/// Issues another certificate for [`APP`].
 fn issue(cluster: &TestCluster, file: &str) -> Identity {
     let (certificate, key) = cluster.layout().client_authority();
     let authority = Authority::load(AuthorityKind::Clients, &certificate, &key).expect("the client CA");
@@ -554,7 +555,8 @@ fn serial_of(certificate: &Path) -> SerialNumber {
     SerialNumber::from_slice(leaf.raw_serial())
 }
 
-/// What a node says of its health, which needs no right, over a connection that proves the certificate.
+/// Requests a node's health, which needs no permission, to find out whether it accepts the client's
+/// certificate.
 async fn health(cluster: &TestCluster, node: usize, http: &reqwest::Client) -> Result<u16, String> {
     let url = format!("{}/conclave/v1/health", cluster.api(node));
     let answer = http.get(url).send().await.map_err(|error| error.to_string())?;

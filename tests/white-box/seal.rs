@@ -1,6 +1,6 @@
-//! The seal: a node without the right key serves no client, says why, and still votes; what it is
-//! asked to serve, the others serve, even while it leads. Keys are rotated under load, through the
-//! death of the node that re-seals, and wrapped anew without a pause.
+//! The seal and key rotation. A node without the right seal key serves no client, reports why, and still
+//! votes. The other nodes keep serving, even while the sealed node is the leader. Data keys are rotated under
+//! load, even if the re-encrypting node dies, and the seal key is replaced without downtime.
 
 use conclave_client::{Client, ClientError};
 use conclave_cluster::state::Store;
@@ -36,8 +36,8 @@ async fn keys_that_are_missing_wrong_exposed_or_replaced() {
     another_wrapping(&mut cluster).await;
 }
 
-/// No core dumps, memory locked where it is allowed or else a warning, and values that are sent at
-/// their length, so that what surrounds them tells nothing of them.
+/// Checks that core dumps are disabled, that memory is locked or a warning is logged, and that responses are
+/// not compressed, because their length could then leak a value.
 async fn plaintext_stays_in_memory_and_is_never_compressed(cluster: &TestCluster) {
     let process = format!("/proc/{}", cluster.pid(0));
     let limits = fs::read_to_string(format!("{process}/limits")).expect("the process's limits");
@@ -72,7 +72,7 @@ async fn plaintext_stays_in_memory_and_is_never_compressed(cluster: &TestCluster
     assert!(body.len() > long.len(), "{} bytes", body.len());
 }
 
-/// Missing at the start, then another key, then the right one but readable by others, then right.
+/// The key file is first missing, then wrong, then readable by others, and finally correct.
 async fn a_sealed_node_says_why_and_votes(cluster: &mut TestCluster) {
     let leader = cluster.leader().await;
     let (sealed, third) = ((leader + 1) % 3, (leader + 2) % 3);
@@ -92,7 +92,7 @@ async fn a_sealed_node_says_why_and_votes(cluster: &mut TestCluster) {
     assert!(reason.contains("No such file"), "{reason}");
     tells_clients_that_it_is_sealed(cluster, sealed).await;
 
-    // Without its vote and its copy of the log there would be no majority.
+    // The quorum now depends on the sealed node's vote and log.
     cluster.kill(third).await;
     let serving = cluster.client_of(leader);
     assert_eq!(
@@ -108,7 +108,7 @@ async fn a_sealed_node_says_why_and_votes(cluster: &mut TestCluster) {
     );
     cluster.restart(leader).await;
 
-    // Another key: both ids are named, and SIGHUP tries again.
+    // A wrong key. SIGHUP retries, and the error names both key IDs.
     fs::write(&key, [7; 32]).expect("another key");
     fs::set_permissions(&key, fs::Permissions::from_mode(0o600)).expect("its mode");
     let wrong_id = id_of(&key);
@@ -120,7 +120,7 @@ async fn a_sealed_node_says_why_and_votes(cluster: &mut TestCluster) {
     );
     tells_clients_that_it_is_sealed(cluster, sealed).await;
 
-    // The right one, which others can read: refused at the start too, and the node runs.
+    // The right key, but readable by others. It is rejected, also at startup, and the node keeps running.
     fs::write(&key, &right).expect("the key");
     fs::set_permissions(&key, fs::Permissions::from_mode(0o644)).expect("its mode");
     let retried = cluster.client_of(sealed).seal_retry().await.expect("an answer");
@@ -142,7 +142,7 @@ async fn a_sealed_node_says_why_and_votes(cluster: &mut TestCluster) {
     let reason = sealed_for(cluster, sealed, |reason| reason.contains("0644")).await;
     assert!(reason.contains("must be 0600"), "{reason}");
 
-    // At last: by the command.
+    // The right key and mode, loaded with `conclave seal retry`.
     fs::set_permissions(&key, fs::Permissions::from_mode(0o600)).expect("its mode");
     let output = cluster
         .command()
@@ -161,7 +161,7 @@ async fn a_sealed_node_says_why_and_votes(cluster: &mut TestCluster) {
     );
 }
 
-/// It leads and cannot open anything; the others ask it for order only.
+/// A sealed leader cannot decrypt anything, but the followers only need it to order their commands.
 async fn a_sealed_leader_with_unsealed_followers(cluster: &mut TestCluster) {
     let leader = 0;
     let key = key_of(cluster, leader);
@@ -252,7 +252,8 @@ async fn a_sealed_leader_with_unsealed_followers(cluster: &mut TestCluster) {
     assert_eq!(value_at(cluster, leader, "led/anywhere", None).await, b"one");
 }
 
-/// The keyring under another key file: nothing stops, and who will stop at its next start says so.
+/// Rewraps the keyring with a new seal key. No node stops, and nodes that still have the old key file warn
+/// about their next start.
 async fn another_wrapping(cluster: &mut TestCluster) {
     let old_id = id_of(&key_of(cluster, 1));
     let new_key = cluster.path().join("new.key");
@@ -272,7 +273,7 @@ async fn another_wrapping(cluster: &mut TestCluster) {
         let status = eventually("each node knows the new key's id", PATIENCE, async || {
             let status = seal(cluster, node).await?;
             let knows = status.seal_key_id.as_deref() == Some(new_id.as_str());
-            // The node that was asked holds the new file.
+            // The node that handled the request has the new key file.
             if knows && (node == 1 || status.warning.is_some()) {
                 Ok(status)
             } else {
@@ -290,13 +291,13 @@ async fn another_wrapping(cluster: &mut TestCluster) {
         let name = format!("rekeyed/{node}");
         assert_eq!(cluster.client_of(node).put(&name, b"one").await, Ok(1));
     }
-    // With the old file a node starts sealed and names both; with the new one it starts.
+    // With the old key file a node starts sealed and names both key IDs. With the new one it unseals.
     cluster.stop(2).await;
     cluster.spawn(2);
     let reason = sealed_for(cluster, 2, |reason| reason.contains("wrong seal key")).await;
     assert!(reason.contains(&new_id) && reason.contains(&old_id), "{reason}");
     for node in 0..3 {
-        // One has the new key in the old place, the others hear of another place: SIGHUP takes up both.
+        // One node gets the new key at the old path, and the others get a new path. SIGHUP loads either.
         if node == 0 {
             fs::copy(&new_key, key_of(cluster, node)).expect("the new key");
         } else {
@@ -329,7 +330,7 @@ async fn a_rotation_survives_load_and_the_death_of_the_node_that_reseals() {
     const SECRETS: usize = 120;
     let mut cluster = TestCluster::builder()
         .nodes(3)
-        // Slow enough to be caught in the middle.
+        // Slow enough to interrupt.
         .setting("seal.reseal_bytes_per_s", "32768")
         .start()
         .await;
@@ -362,7 +363,7 @@ async fn a_rotation_survives_load_and_the_death_of_the_node_that_reseals() {
     );
     cluster.kill(leader).await;
 
-    // Whoever leads now goes on by itself.
+    // The new leader resumes the re-encryption automatically.
     let successor = cluster.leader().await;
     let finished = eventually("everything is sealed again", 3 * PATIENCE, async || {
         let progress = seal(&cluster, successor).await?.reseal.ok_or("nothing yet")?;
@@ -397,8 +398,8 @@ async fn a_rotation_survives_load_and_the_death_of_the_node_that_reseals() {
     }
 }
 
-/// Who had a backup and its seal key signs nothing, and compares nothing, that comes after its keys were replaced; what
-/// auditors and archives had before stays good.
+/// After the keys are replaced, an attacker with a backup and its seal key cannot sign new checkpoints or
+/// match new values against their digests. Earlier checkpoints and archives stay valid.
 #[tokio::test]
 async fn keys_that_leaked_are_replaced_and_what_they_signed_stays_good() {
     let cluster = TestCluster::builder().nodes(3).start().await;
@@ -411,7 +412,7 @@ async fn keys_that_leaked_are_replaced_and_what_they_signed_stays_good() {
     cluster.succeed(&["backup", &before]);
     cluster.succeed(&["audit", "archive", &archive]);
 
-    // An ordinary rotation leaves what is compared and who signs.
+    // An ordinary rotation keeps the digest key and the signing key.
     cluster.succeed(&["seal", "rotate", "--wait"]);
     assert_eq!(client.put("app/password", b"value").await, Ok(1));
     assert_eq!(client.audit_key().await.expect("the keys").key, leaked.key);
@@ -436,18 +437,18 @@ async fn keys_that_leaked_are_replaced_and_what_they_signed_stays_good() {
     };
     assert!(is_signed(&before, &leaked.key) && !is_signed(&after, &leaked.key));
     assert!(is_signed(&after, &keys) && !is_signed(&before, &keys));
-    // It ends with what the old key signed.
+    // The archive ends with a checkpoint signed by the old key.
     cluster.succeed(&["audit", "archive", &archive]);
 
     for node in 0..3 {
         let client = cluster.client_of(node);
         assert_eq!(value_at(&cluster, node, "app/password", None).await, b"value");
-        // Its digest is under the new key now: it is known again.
+        // The value's digest now uses the new key, so an identical put is recognized again.
         assert_eq!(client.put("app/password", b"value").await, Ok(1));
     }
 }
 
-/// Three nodes, each with a copy of the key in its own folder.
+/// Three nodes, each with its own copy of the seal key.
 async fn with_keys_of_their_own() -> TestCluster {
     let mut cluster = TestCluster::builder().nodes(3).start_only(&[]).launch();
     for node in 0..3 {
@@ -476,7 +477,7 @@ async fn seal(cluster: &TestCluster, node: usize) -> Result<SealStatus, String> 
     client.seal_status().await.map_err(|error| error.to_string())
 }
 
-/// Waits until a node is sealed for such a reason, and returns it as status and seal give it.
+/// Waits until a node is sealed for the expected reason, and returns the reason.
 async fn sealed_for(cluster: &TestCluster, node: usize, expected: impl Fn(&str) -> bool) -> String {
     let reason = eventually("the node says why it is sealed", PATIENCE, async || {
         let status = seal(cluster, node).await?;
@@ -509,7 +510,7 @@ async fn unsealed(cluster: &TestCluster, node: usize) {
     .await;
 }
 
-/// As setec's API says it, as the health does, and as our client understands it.
+/// Checks how a sealed node appears in the setec API, in its health, and to the Rust client.
 async fn tells_clients_that_it_is_sealed(cluster: &TestCluster, node: usize) {
     let http = cluster.http(Some(&cluster.administrator()));
     for (method, body) in [
@@ -533,7 +534,7 @@ async fn tells_clients_that_it_is_sealed(cluster: &TestCluster, node: usize) {
     assert_eq!(response.status().as_u16(), 503);
     let health: Health = response.json().await.expect("a health");
     assert_eq!(health.state, HealthState::Sealed);
-    // It could not record who operated the cluster.
+    // A sealed node rejects cluster operations, because it cannot audit them.
     let response = http
         .post(format!("{}/conclave/v1/cluster/transfer", cluster.api(node)))
         .send()
@@ -556,7 +557,7 @@ async fn value_at(cluster: &TestCluster, node: usize, name: &str, version: Optio
     }
 }
 
-/// Writes, old names and new, until told to stop; returns how often.
+/// Writes to new and existing names until stopped, and returns the number of writes.
 async fn keep_writing(client: Client, stop: Arc<AtomicBool>) -> usize {
     let mut written = 0;
     while !stop.load(Ordering::Relaxed) {
@@ -571,7 +572,7 @@ async fn keep_writing(client: Client, stop: Arc<AtomicBool>) -> usize {
     written
 }
 
-/// The key terms of all that callers stored, in the state of a node that is down.
+/// The data key generations of all user data in a stopped node's database.
 fn terms_of(data_dir: &Path) -> Vec<u32> {
     let scratch = tempfile::tempdir().expect("a temporary folder");
     let copied = scratch.path().join("state");

@@ -1,12 +1,12 @@
-//! The request that is authorized is the one that is executed.
+//! Authorization in the Vault API: the request that is authorized is the one that is executed.
 //!
-//! | file         | tests                                                                     |
-//! |--------------|---------------------------------------------------------------------------|
-//! | `routes`     | other spellings of a request, on every route of the OpenAPI document      |
-//! | `policies`   | individual policy rules, and the built-in `default` policy                |
-//! | `bodies`     | forms, field name case, and limits on request bodies                      |
-//! | `bad_tokens` | unknown, revoked and misplaced credentials                                |
-//! | `agent`      | HashiCorp's Vault Agent and Vault Proxy after their tokens are revoked    |
+//! | module       | purpose                                                                |
+//! |--------------|------------------------------------------------------------------------|
+//! | `routes`     | other spellings of a request, on every route of the OpenAPI document   |
+//! | `policies`   | individual policy rules, and the built-in `default` policy             |
+//! | `bodies`     | forms, field name case, and limits on request bodies                   |
+//! | `bad_tokens` | unknown, revoked and misplaced credentials                             |
+//! | `agent`      | HashiCorp's Vault Agent and Vault Proxy after their tokens are revoked |
 
 mod agent;
 mod bad_tokens;

@@ -217,7 +217,8 @@ fn spellings(route: &Route) -> Vec<String> {
     let path = &route.path;
     let encoded: String = path.bytes().map(|byte| format!("%{byte:02X}")).collect();
     let mut spellings = vec![encoded, path.replacen('/', "//", 1), path.to_uppercase()];
-    // In a store of secrets, `a/` is another name than `a`. It cannot be written, so it holds nothing to read or delete.
+    // In a KV mount, `a/` and `a` are different names. `a/` cannot be written, so there is nothing to read or
+    // delete.
     let is_store = ["secret/", "kv1/", "cubbyhole/"]
         .iter()
         .any(|mount| path.starts_with(*mount));

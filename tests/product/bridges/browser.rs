@@ -1,5 +1,5 @@
-//! A page of an origin that is let in follows changes by an `EventSource`, with the certificate of whoever looks
-//! at it; pages of others, and other routes, give it nothing.
+//! The change stream in a browser. A page from an allowed origin follows it with `EventSource` and the user's
+//! client certificate. Other origins and other routes are blocked.
 
 use super::{kill, put, server::Port};
 use conclave_testkit::{Identity, PATIENCE, TestCluster, eventually, skip};
@@ -14,7 +14,7 @@ use std::{
 };
 use tokio::process::Child;
 
-/// As `docs/streams.md` has it, but for what is done with an event.
+/// A page that follows the change stream, and posts what it sees to the test's server.
 const PAGE: &str = r#"<!doctype html>
 <script>
 const node = location.search.slice(1);
@@ -83,7 +83,7 @@ async fn a_page_of_a_listed_origin_follows_changes_with_its_users_certificate() 
     wait_for(&told, &json!(4)).await;
     kill(shown).await;
     let mut told_of = told.lock().expect("no panic").split_off(0);
-    // While the node starts it may refuse, and the page asks again.
+    // The node may reject requests while it starts, and the page retries.
     told_of.retain(|what| what != "refused");
     let key = told_of.iter().position(|what| what == "key not read");
     told_of.remove(key.expect("it tried"));
@@ -102,7 +102,7 @@ async fn a_page_of_a_listed_origin_follows_changes_with_its_users_certificate() 
 async fn only_streams_are_readable(cluster: &TestCluster, reader: &Identity, origin: &str) {
     for (path, is_readable) in [
         ("events/stream", true),
-        // Refused, and the page may know why.
+        // The request is denied, but the page may read the error.
         ("audit/stream", true),
         ("audit/key", false),
         ("health", false),
@@ -133,7 +133,7 @@ async fn only_streams_are_readable(cluster: &TestCluster, reader: &Identity, ori
     }
 }
 
-/// Gives the page, and notes what it tells.
+/// Serves the page and collects its reports.
 fn answer(told: &Mutex<Vec<Value>>, request: &Request<Bytes>) -> Response<Full<Bytes>> {
     if request.method() == Method::GET {
         return Response::new(PAGE.into());
@@ -153,7 +153,7 @@ async fn wait_for(told: &Mutex<Vec<Value>>, what: &Value) {
     .await;
 }
 
-/// Chromium for one person.
+/// A Chromium profile for one user.
 struct Browser {
     home: PathBuf,
 }
@@ -165,7 +165,7 @@ impl Browser {
             .all(|program| Path::new("/usr/bin").join(program).exists())
     }
 
-    /// One that trusts the cluster's CA, and shows the cluster this certificate without asking.
+    /// Creates a profile that trusts the cluster's CA and presents this certificate without prompting.
     fn new(cluster: &TestCluster, identity: &Identity) -> Self {
         let home = cluster.path().join("home");
         let (keys, profile) = (home.join(".pki/nssdb"), home.join("profile/Default"));
@@ -187,7 +187,7 @@ impl Browser {
         run(Command::new("pk12util")
             .args(["-W", "", "-d", &database, "-i"])
             .arg(&bundle));
-        // What the policy AutoSelectCertificateForUrls sets, for this profile alone.
+        // The equivalent of the AutoSelectCertificateForUrls policy, for this profile only.
         let node = format!("{},*", cluster.api(0));
         let any = json!({ node: {"setting": {"filters": [{}]}} });
         let exceptions = json!({"exceptions": {"auto_select_certificate": any}});
@@ -196,7 +196,7 @@ impl Browser {
         Self { home }
     }
 
-    /// Shows a page until dropped.
+    /// Opens a page. The browser is killed when the result is dropped.
     fn open(&self, address: &str) -> Child {
         let mut chromium = Command::new("chromium");
         chromium
@@ -204,7 +204,7 @@ impl Browser {
             .arg(format!("--user-data-dir={}", self.home.join("profile").display()))
             .args([
                 "--headless=new",
-                // It would need more rights than tests have, and shows nothing but our page.
+                // The sandbox needs privileges that tests lack, and the browser only loads the test's page.
                 "--no-sandbox",
                 "--disable-gpu",
                 "--disable-background-networking",

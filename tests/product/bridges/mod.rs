@@ -1,4 +1,4 @@
-//! What takes events out of a cluster, as its users have it: the receiver of a webhook, rsyslog, a browser.
+//! Delivery of events to real consumers: a webhook receiver, rsyslog and a browser.
 
 mod browser;
 pub mod server;
@@ -12,7 +12,7 @@ use tokio::{
     time::timeout,
 };
 
-/// Starts `conclave …` with all rights, and kills it when dropped.
+/// Starts the CLI as the administrator. The process is killed when the result is dropped.
 fn start(cluster: &TestCluster, arguments: &[&str], output: impl Into<Stdio>) -> Child {
     let mut command = cluster.command();
     command.args(arguments).stdout(output);
@@ -20,18 +20,18 @@ fn start(cluster: &TestCluster, arguments: &[&str], output: impl Into<Stdio>) ->
     started.expect("the command starts")
 }
 
-/// `kill -9`, and waits until the process is gone.
+/// Sends SIGKILL and waits for the process to exit.
 async fn kill(mut process: Child) {
     process.kill().await.expect("it ran until now");
 }
 
-/// How a process ended by itself.
+/// Waits for a process to exit, and returns its exit code.
 async fn exit_code(mut process: Child) -> Option<i32> {
     let ended = timeout(PATIENCE, process.wait()).await.expect("it ends");
     ended.expect("it can be waited for").code()
 }
 
-/// Puts a secret so many times, each time with another value.
+/// Puts these versions of a secret, each with a different value.
 async fn put(cluster: &TestCluster, name: &str, versions: std::ops::RangeInclusive<u32>) {
     for version in versions {
         let put = cluster.client().put(name, &version.to_be_bytes()).await;

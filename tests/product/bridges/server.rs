@@ -13,7 +13,7 @@ use std::{
 use tokio::{net::TcpListener, task::JoinSet};
 use tokio_rustls::TlsAcceptor;
 
-/// A port that is the server's already before there is a cluster.
+/// A listening port, bound before the cluster starts so that its number can go into the configuration.
 pub struct Port(BlockingListener);
 
 impl Port {
@@ -27,7 +27,7 @@ impl Port {
         self.0.local_addr().expect("a bound listener").port()
     }
 
-    /// Answers requests until dropped. `None` hangs up.
+    /// Serves requests until dropped. If the handler returns `None`, the connection is closed.
     pub fn serve<Answering>(
         self,
         cluster: &TestCluster,
@@ -67,7 +67,7 @@ impl Port {
     }
 }
 
-/// With the certificate of the first node, which is for this machine.
+/// Uses the first node's API certificate, which is valid for loopback.
 fn acceptor(cluster: &TestCluster) -> TlsAcceptor {
     let own = cluster.node(0).config.parent().expect("the node's folder");
     let certificate = CertificateDer::from_pem_file(own.join("api.pem")).expect("a certificate");

@@ -1,4 +1,4 @@
-//! A real rsyslog takes over every record from the file that `conclave audit follow` appends to.
+//! Delivery to a real rsyslog, which reads every entry from the file that `conclave audit follow` appends to.
 
 use super::{kill, put, start};
 use conclave_testkit::{PATIENCE, TestCluster, eventually, skip};
@@ -12,7 +12,7 @@ use std::{
 use tokio::{process::Command, time::timeout};
 
 const RSYSLOGD: &str = "/usr/sbin/rsyslogd";
-/// What users are given, but for the name of the file.
+/// The shipped rsyslog configuration. The test replaces only the file name.
 const INPUT: &str = include_str!("../../../deployment/rsyslog/conclave.conf");
 
 #[tokio::test]
@@ -66,13 +66,13 @@ async fn rsyslog_takes_over_every_record_in_order() {
                 .expect("a number")
         })
         .collect();
-    // The last one before the command was killed may have come again.
+    // The last entry before the kill may be delivered twice.
     numbers.dedup();
     assert!(numbers.len() > 40);
     assert_eq!(numbers, (1..=numbers.len() as u64).collect::<Vec<_>>());
 }
 
-/// What rsyslog wrote so far.
+/// The entries that rsyslog has written so far.
 fn records(received: &str) -> Vec<Value> {
     let text = fs::read_to_string(received).unwrap_or_default();
     let lines = text.lines();

@@ -1,5 +1,5 @@
-//! `--webhook`: a receiver that refuses, hangs and hangs up now and then gets every event, in order, whatever is
-//! killed meanwhile.
+//! Delivery with `--webhook`. A receiver that sometimes rejects, hangs or disconnects gets every event in
+//! order, even when processes are killed.
 
 use super::{exit_code, kill, put, server::Port, start};
 use base64::{Engine, engine::general_purpose::STANDARD};
@@ -18,7 +18,7 @@ use std::{
 
 const SECRET: &[u8] = b"thirty-two bytes, as from a die.";
 
-/// One request that the receiver got.
+/// A request that the receiver got.
 #[derive(Clone, Debug)]
 struct Post {
     at: Instant,
@@ -27,17 +27,17 @@ struct Post {
     answer: Answer,
 }
 
-/// What the receiver does with a request.
+/// How the receiver handles a request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Answer {
     Accepted,
-    /// Accepted, and the sender does not hear of it.
+    /// Accepts the event, but sends no response.
     AcceptedInSilence,
     Refused,
-    /// With `Retry-After: 1`.
+    /// Responds with `Retry-After: 1`.
     Busy,
     Hangs,
-    /// It wants no more.
+    /// Rejects this and all further events.
     Gone,
 }
 
@@ -81,13 +81,13 @@ async fn a_receiver_in_trouble_gets_every_event_in_order() {
     put(&cluster, "a", 21..=LAST_ACCEPTED).await;
     accepted(&posts, LAST_ACCEPTED.into()).await;
 
-    // What follows is refused for good.
+    // The receiver rejects the next event permanently.
     put(&cluster, "a", LAST_ACCEPTED + 1..=LAST_ACCEPTED + 1).await;
     assert_eq!(exit_code(follower).await, Some(5));
 
     let posts = posts.lock().expect("no panic").clone();
     let mut seen: Vec<_> = posts.iter().filter(|post| post.answer.is_acceptance()).collect();
-    // What comes again has the same id, and comes before any other.
+    // A redelivery has the same ID and precedes any later event.
     seen.dedup_by(|again, post| again.id == post.id);
     let versions: Vec<u64> = seen.iter().map(|post| post.version).collect();
     let expected: Vec<u64> = (1..=LAST_ACCEPTED.into()).collect();
@@ -146,7 +146,7 @@ async fn receive(posts: Arc<Mutex<Vec<Post>>>, request: Request<Bytes>) -> Optio
 }
 
 impl Post {
-    /// Reads one as a receiver has to, who believes only what is signed.
+    /// Parses a request and verifies its signature, as a real receiver must.
     fn read(earlier: usize, request: &Request<Bytes>) -> Self {
         let header = |name: &str| {
             let value = request.headers().get(name).expect(name);

@@ -1,4 +1,4 @@
-//! Requests that are wrong: each hears what is, and nothing is half done.
+//! Invalid CRUD API requests. Each gets an error that names the problem, and changes nothing.
 
 use super::caller::{Crud, refused};
 use conclave_testkit::{
@@ -64,7 +64,7 @@ async fn assert_changes_nothing(scenario: impl AsyncFnOnce(&Crud)) {
     assert_eq!(there, json!({ "value": { "a": 1 }, "version": 1 }));
 }
 
-/// That the request was wrong, and that its answer names this.
+/// Asserts an `INVALID_REQUEST` error that mentions `what`.
 #[track_caller]
 fn names(answer: &Answer, what: &str) {
     refused(answer, 400, "INVALID_REQUEST");
@@ -157,7 +157,7 @@ async fn queries(crud: &Crud) {
         &crud.delete(&[("uri", &field), ("destroy", "true")]).await,
         "destroy",
     );
-    // Nobody climbs out of a prefix.
+    // Path traversal in a prefix is rejected.
     for climbing in ["../", "a/../..", "%2e%2e/", "a%2fb", "openbao://secret/../a"] {
         let answer = crud.get("/metadata", &[("prefix", climbing)]).await;
         refused(&answer, 400, "ILLEGAL_SEGMENT");
@@ -218,7 +218,7 @@ async fn versions(crud: &Crud) {
         }
         names(&named(&format!("{URI}#a"), json!([1])).await, "uri");
         refused(&named(URI, json!([7])).await, 404, "SECRET_VERSION_NOT_FOUND");
-        // One that is there beside one that is not: neither is touched.
+        // If one of the versions does not exist, none is changed.
         refused(&named(URI, json!([1, 7])).await, 404, "SECRET_VERSION_NOT_FOUND");
         refused(
             &named("openbao://secret/none", json!([1])).await,

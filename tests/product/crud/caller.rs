@@ -1,4 +1,4 @@
-//! The CRUD API call by call, as a bare HTTP client sees it, and whoever makes out its callers' tokens.
+//! A raw HTTP client for the CRUD API, and a mock OIDC provider that issues its tokens.
 
 use conclave_testkit::{
     TestCluster,
@@ -15,14 +15,14 @@ use std::{
     time::{SystemTime, UNIX_EPOCH},
 };
 
-/// Who presents a token, or none, and calls one node after the other.
+/// A CRUD API client with an optional bearer token. It calls the nodes round-robin.
 #[derive(Clone)]
 pub struct Crud {
     http: Setec,
     token: Option<String>,
 }
 
-/// An issuer of OpenID Connect. It ends when it is dropped.
+/// A mock OIDC provider, which stops when dropped.
 pub struct Provider {
     stand_in: StandIn,
     pub signer: Arc<Signer>,
@@ -30,7 +30,7 @@ pub struct Provider {
 }
 
 impl Crud {
-    /// Who presents no token, and has no certificate.
+    /// A client with no token and no certificate.
     pub fn nobody(cluster: &TestCluster) -> Self {
         Self {
             http: Setec::new(cluster, None),
@@ -38,7 +38,7 @@ impl Crud {
         }
     }
 
-    /// Who presents this token.
+    /// A copy that presents this token.
     pub fn with(&self, token: &str) -> Self {
         Self {
             token: Some(token.to_owned()),
@@ -46,7 +46,7 @@ impl Crud {
         }
     }
 
-    /// The same caller, who calls this node only.
+    /// A copy that calls only this node.
     pub fn at(&self, node: usize) -> Self {
         Self {
             http: self.http.at(node),
@@ -54,7 +54,7 @@ impl Crud {
         }
     }
 
-    /// A request below `/api/secrets`, with these pairs as its query.
+    /// Builds a request below `/api/secrets` with these query parameters.
     pub fn request(&self, method: Method, path: &str, query: &[(&str, &str)]) -> RequestBuilder {
         let mut query = form_urlencoded::Serializer::new(String::new())
             .extend_pairs(query)
@@ -92,7 +92,7 @@ impl Crud {
     }
 }
 
-/// Checks that a request was refused with this status and code, in this API's shape.
+/// Asserts an error with this status and code, in the CRUD API's format.
 #[track_caller]
 pub fn refused(answer: &Answer, status: u16, code: &str) {
     assert_eq!(answer.status, status, "{}", answer.text());
@@ -107,7 +107,7 @@ pub fn refused(answer: &Answer, status: u16, code: &str) {
     );
 }
 
-/// The records of writes that were done, among those that are listed with these options.
+/// The audit entries of successful writes that `audit list` shows with these options.
 pub fn writes(cluster: &TestCluster, options: &[&str]) -> Vec<Value> {
     let listed = cluster.succeed(&[&["--json", "audit", "list"], options].concat());
     let records = listed
@@ -149,17 +149,17 @@ impl Provider {
         }
     }
 
-    /// Its address, which is its name as well.
+    /// The provider's URL, which is also its issuer.
     pub fn url(&self) -> &str {
         &self.stand_in.url
     }
 
-    /// The authority of its certificate.
+    /// The file of the CA that signed its TLS certificate.
     pub fn authority(&self) -> &Path {
         self.authority.path()
     }
 
-    /// What it says of somebody.
+    /// The claims of a token for this subject and scope.
     pub fn claims(&self, subject: &str, scope: &str) -> Value {
         let now_s = SystemTime::now()
             .duration_since(UNIX_EPOCH)
@@ -171,7 +171,7 @@ impl Provider {
         })
     }
 
-    /// A token for somebody who may ask for everything.
+    /// Issues a token with all scopes.
     pub fn token(&self, subject: &str) -> String {
         let all = "secrets.read secrets.write secrets.rotate secrets.delete secrets.destroy secrets.read_metadata \
                    secrets.set_owner";

@@ -1,4 +1,5 @@
-//! Official SDKs, unmodified, resolve what this API wrote. They speak Vault's API.
+//! The official SDKs, unmodified, resolve secrets written through the CRUD API. They read through the Vault
+//! API.
 
 use super::caller::Crud;
 use conclave_testkit::{
@@ -20,7 +21,7 @@ const SECRET: &str = "openbao+kv2://secret/";
 async fn official_sdks_resolve_what_is_written() {
     let cluster = TestCluster::builder().nodes(3).start().await;
     let crud = Crud::nobody(&cluster);
-    // Version 0.1.0 looks below a folder that has the mount's name.
+    // SDK version 0.1.0 prefixes the path with the mount's name.
     for folder in ["", "secret/"] {
         let uri = format!("{SECRET}{folder}app/api");
         crud.write(&uri, json!({ "token": "one" })).await.expect(200);
@@ -57,7 +58,7 @@ async fn official_sdks_resolve_what_is_written() {
     }
 }
 
-/// An interpreter with one of the SDKs.
+/// A Python interpreter that has one of the SDKs installed.
 struct Python(String);
 
 impl Python {
@@ -79,7 +80,7 @@ impl Python {
     }
 }
 
-/// What an SDK finds at each URI, by each of its clients.
+/// Resolves each URI with each of an SDK's clients.
 fn resolved(cluster: &TestCluster, node: usize, sdk: &Python, uris: &[&str]) -> Vec<Value> {
     let mut program = Command::new(&sdk.0);
     for (name, _) in env::vars_os() {

@@ -1,4 +1,4 @@
-//! A policy decision point that others made decides, by policies of its own language.
+//! The CRUD API with Cerbos, a real policy decision point.
 
 use super::caller::{Crud, Provider, refused, writes};
 use conclave_dev::{PortChoice, Ports};
@@ -14,7 +14,7 @@ use std::{
 };
 use tokio::net::TcpStream;
 
-/// Cerbos, built from its Go module. It ends when it is dropped.
+/// A Cerbos server, built from its Go module. It stops when dropped.
 struct Cerbos {
     process: Child,
     url: String,
@@ -108,7 +108,7 @@ async fn cerbos_decides_by_its_policies() {
         ann.write(uri, json!({"token": "s3cret"})).await.expect(200);
         ann.read(uri).await.expect(200);
     }
-    // Whose the secret is, the policies are told.
+    // The policies can use the secret's owner.
     bob.read(shared).await.expect(200);
     refused(&bob.read(own).await, 403, "SECRET_AUTHZ_FAILED");
     refused(

@@ -1,5 +1,5 @@
-//! A policy decision point that is asked before anything is done: whatever it answers, only a plain permission counts, and the
-//! audit names the decision.
+//! The CRUD API with a mock policy decision point (PDP). The PDP is consulted before each operation, only an
+//! unambiguous permit allows it, and the audit entry names the decision.
 
 use super::caller::{Crud, Provider, refused, writes};
 use conclave_testkit::{
@@ -15,19 +15,19 @@ use std::{
 
 const URI: &str = "openbao+kv2://secret/app/api";
 
-/// What it answers next.
+/// How the mock PDP responds.
 #[derive(Clone)]
 enum Answers {
-    /// Each question with this context.
+    /// Returns this decision and context for every request.
     With(bool, Value),
-    /// With this text and status.
+    /// Returns this status and body.
     Text(u16, String),
     Nothing,
-    /// It decides by what is to be done, one by one and all at once.
+    /// Permits only this action, in single and batch requests.
     Only(&'static str),
 }
 
-/// A policy decision point. It ends when it is dropped.
+/// A mock PDP, which stops when dropped.
 struct Point {
     stand_in: StandIn,
     answers: Arc<Mutex<Answers>>,
@@ -62,7 +62,7 @@ impl Point {
         *self.answers.lock().expect("a lock") = answers;
     }
 
-    /// What it was asked since this was asked last.
+    /// Returns and clears the requests received so far.
     fn asked(&self) -> Vec<Question> {
         std::mem::take(&mut *self.asked.lock().expect("a lock"))
     }
@@ -112,7 +112,7 @@ async fn start(nodes: usize) -> Fixture {
         )
         .setting("crud.decision_timeout_ms", "1000")
         .setting("crud.read_purpose", "execute")
-        // Each refusal has a record of its own.
+        // Keep denials from being aggregated in the audit log.
         .setting("limits.refusal_records_per_10_s", "1000")
         .setting("crud.advisory_obligations", r#"["notify"]"#)
         .start()
@@ -120,7 +120,7 @@ async fn start(nodes: usize) -> Fixture {
     let token = provider.token("ann");
     let ann = Crud::nobody(&cluster).with(&token);
 
-    // No grant names her: the decision is enough.
+    // `ann` has no grant. The PDP's permit is sufficient.
     let context = json!({"decision_id": "d-1", "obligations": ["notify", {"id": "ttl", "value": 300}]});
     point.answer(Answers::With(true, context));
     ann.write(URI, json!({"password": "s3cret"})).await.expect(200);
@@ -172,7 +172,7 @@ async fn the_decision_point_is_told_who_does_what_and_no_secret() {
         )
     );
     assert!(context["request_id"].is_string(), "{context}");
-    // Whose it is, is known by now.
+    // The secret has an owner now.
     ann.read(&format!("{URI}#password")).await.expect(200);
     let asked: Value = serde_json::from_str(&only(point.asked()).body).expect("JSON");
     assert_eq!(asked["action"]["name"], "execute");
@@ -191,7 +191,7 @@ async fn only_a_plain_permit_allows_a_request() {
     let Fixture {
         cluster, point, ann, ..
     } = &fixture;
-    // Discards the request for the first write.
+    // Discard the request for the first write.
     point.asked();
 
     for (answers, status, code, effect) in [
@@ -324,7 +324,7 @@ async fn several_operations_are_decided_at_once_and_recorded_each() {
         .await;
     let ann = Crud::nobody(&cluster).with(&provider.token("ann"));
     point.answer(Answers::Only("write"));
-    // What is decided about has to lie there already: else each operation is asked for anew.
+    // The secret must exist already, or each operation would be decided again separately.
     ann.write(URI, json!({"a": 0})).await.expect(200);
     point.asked();
     let operations = json!({"operations": [
@@ -368,10 +368,10 @@ async fn several_operations_are_decided_at_once_and_recorded_each() {
         "{denied}"
     );
 
-    // It decides about secrets, and about no right over the cluster.
+    // The PDP can grant access to secrets, but no cluster-wide permissions.
     refused(&ann.get("/audit", &[]).await, 403, "SECRET_AUTHZ_FAILED");
 
-    // One that does not know that question is asked about each by itself.
+    // If the PDP has no batch endpoint, each operation is sent separately.
     point.answer(Answers::Text(404, "there is no such path".to_owned()));
     let undecided = ann.post("/bulk", operations).await.expect(200).json();
     let first = &undecided["results"][0]["error"]["code"];
@@ -389,7 +389,7 @@ fn only(mut asked: Vec<Question>) -> Question {
     asked.remove(0)
 }
 
-/// The one record of a request.
+/// The only audit entry with this request ID.
 #[track_caller]
 fn record_of(cluster: &TestCluster, request_id: &Value) -> Value {
     let listed = cluster.succeed(&["--json", "audit", "list", "--limit", "20"]);

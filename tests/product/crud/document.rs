@@ -1,10 +1,10 @@
-//! The published reference, endpoint by endpoint.
+//! Conformance to the CRUD API's published reference, endpoint by endpoint.
 
 use super::caller::{Crud, refused};
 use conclave_testkit::{TestCluster, vault::Vault};
 use serde_json::{Value, json};
 
-/// The document's own example.
+/// The example in the reference.
 const URI: &str = "openbao+kv2://secret/app/api";
 
 #[tokio::test]
@@ -13,7 +13,7 @@ async fn each_endpoint_does_what_the_reference_says() {
     let crud = Crud::nobody(&cluster);
     let token = format!("{URI}#token");
 
-    // Create, update: a map or a field of it.
+    // Create and update a whole map or a single field.
     let written = async |path: &str, uri: &str, value: Value| {
         let answer = crud.post(path, json!({ "uri": uri, "value": value })).await;
         let answer = answer.expect(200).json();
@@ -45,7 +45,7 @@ async fn each_endpoint_does_what_the_reference_says() {
         json!({ "token": "second" })
     );
 
-    // Rotating writes a new version, also of the same value.
+    // Rotation writes a new version even if the value is the same.
     assert_eq!(written("/rotate", &token, json!("second")).await, 4);
     assert_eq!(written("/rotate", URI, json!({ "token": "second" })).await, 5);
 
@@ -54,7 +54,7 @@ async fn each_endpoint_does_what_the_reference_says() {
     yaml(&crud).await;
 }
 
-/// Who made a secret and whose it is, which Vault's clients see too.
+/// Checks a secret's creator and owner, which are also visible in the Vault API.
 async fn metadata(cluster: &TestCluster, crud: &Crud) {
     let uri = [("uri", URI)];
     let detail = async || crud.get("/metadata/detail", &uri).await.expect(200).json();
@@ -76,7 +76,7 @@ async fn metadata(cluster: &TestCluster, crud: &Crud) {
         .json();
     assert_eq!(changed, owner);
     let expected = json!({ "created_by": subject, "created_at": created_at, "owner": "team-a" });
-    // A later write changes nothing of it.
+    // A later write does not change the metadata.
     crud.write(URI, json!({ "token": "third" })).await.expect(200);
     let seen = detail().await;
     assert_eq!(
@@ -132,7 +132,7 @@ async fn versions(crud: &Crud) {
         .await
         .expect(404);
 
-    // A field that is deleted is gone from the version that follows.
+    // Deleting a field writes a new version without it.
     crud.write(&format!("{URI}#user"), json!("ann")).await.expect(200);
     crud.delete(&[("uri", &format!("{URI}#token"))]).await.expect(200);
     assert_eq!(
@@ -147,7 +147,7 @@ async fn versions(crud: &Crud) {
     crud.read(URI).await.expect(404);
 }
 
-/// The store for development, and the routes that are for it alone.
+/// Checks the `yaml://` development backend and its routes.
 async fn yaml(crud: &Crud) {
     let uri = "yaml://app/config";
     crud.write(uri, json!({ "a": 1, "b": { "c": "d" } }))

@@ -1,5 +1,6 @@
-//! What a read costs here beside setec's, with and without a policy decision point. A node that does nothing else is asked one
-//! by one: `make test TEST="--test product crud::figures -- --ignored --nocapture"`
+//! Read latency of the CRUD API compared with the setec API, with and without a policy decision point. It
+//! sends sequential requests to an idle node: `make test TEST="--test product crud::latency -- --ignored
+//! --nocapture"`
 
 use super::caller::{Crud, Provider};
 use conclave_testkit::{
@@ -37,7 +38,7 @@ async fn a_read_costs_little_more_than_setecs() {
         let setec = Setec::administrator(&cluster).at(leader);
         ann.write(URI, json!({ "token": "s3cret" })).await.expect(200);
         let (mut here, mut there) = (Vec::new(), Vec::new());
-        // In turns, so that both meet the same machine.
+        // Interleave the two, so that both see the same host conditions.
         for _ in 0..ROUNDS {
             for _ in 0..ROUND {
                 here.push(timed(async || ann.read(URI).await.expect(200)).await);
@@ -54,7 +55,7 @@ async fn a_read_costs_little_more_than_setecs() {
         };
         let (here, there) = (median(here), median(there));
         println!("{with} a decision point: /value {here:?}, setec's get {there:?}");
-        // Where nobody else is asked, checking a token is all that is added.
+        // Without a decision point, the only extra work is verifying the token.
         assert!(
             decision_point.is_some() || here < there * 2,
             "{here:?} and {there:?}"

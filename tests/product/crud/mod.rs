@@ -1,5 +1,4 @@
-//! The CRUD secrets API against real nodes, with an identity provider and a policy decision point that the tests play
-//! themselves.
+//! The CRUD API on real nodes, with a mock identity provider and a mock policy decision point.
 
 mod bad_input;
 pub mod caller;

@@ -1,4 +1,5 @@
-//! URIs lead to stores that Vault's API mounts, and to nothing once these are gone. Records name secrets by them.
+//! CRUD URIs and KV mounts: a URI resolves to a mount until that is disabled, and audit entries name secrets
+//! by URI.
 
 use super::caller::{Crud, writes};
 use conclave_testkit::{TestCluster, vault::Vault};
@@ -36,7 +37,8 @@ async fn a_store_that_was_unmounted_is_written_to_at_no_node() {
     }
 }
 
-/// By the URI that was asked for; where another API was asked, by the one that leads to it now.
+/// An entry has the requested URI or, for a request through another API, the URI that currently resolves to
+/// the secret.
 #[tokio::test]
 async fn the_audit_names_secrets_by_uris_whichever_api_wrote_them() {
     let cluster = TestCluster::builder().nodes(1).start().await;

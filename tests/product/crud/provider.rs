@@ -1,4 +1,5 @@
-//! Callers with tokens of an identity provider: who is let in, with which scopes, and what is said to all others.
+//! JWT authentication in the CRUD API: which tokens are accepted, with which scopes, and the errors for all
+//! others.
 
 use super::caller::{Crud, Provider, refused, writes};
 use conclave_testkit::{TestCluster, setec::Setec, signer::Signer};
@@ -36,7 +37,7 @@ async fn who_a_token_names_may_do_what_scopes_and_grants_say() {
         let read = ann.at(node).read(URI).await.expect(200).json();
         assert_eq!(read, json!({"value": {"token": "s3cret"}, "version": 1}));
     }
-    // Others read the same, and a certificate counts for nothing beside a token.
+    // Other APIs read the same value. A client certificate is ignored if there is a token.
     let administrator = Setec::administrator(&cluster);
     let get = administrator
         .json("get", json!({"Name": "app/api"}))
@@ -49,7 +50,7 @@ async fn who_a_token_names_may_do_what_scopes_and_grants_say() {
         claims[name] = value;
         nobody.with(&provider.signer.sign(&claims))
     };
-    // Scopes are a text, or a list, in one claim or the other.
+    // Scopes may be a string or a list, in either claim.
     for (claim, scopes) in [
         ("scope", json!("secrets.write openid")),
         ("scope", json!(["openid", "secrets.write"])),
@@ -73,7 +74,7 @@ async fn who_a_token_names_may_do_what_scopes_and_grants_say() {
                 .contains("scope=\"secrets.write\"")
         );
     }
-    // For whom it is made out counts where it says that.
+    // The audience is checked only if the token has one.
     for audience in [json!(["other", "crud.secrets"]), json!(null), json!([])] {
         with("aud", audience).read(URI).await.expect(200);
     }
@@ -91,7 +92,7 @@ async fn who_a_token_names_may_do_what_scopes_and_grants_say() {
 
     tokens_that_prove_nothing(&provider, &nobody).await;
 
-    // Nothing of all that was refused left a version.
+    // No rejected write created a version.
     let versions = ann.get("/versions", &[("uri", URI)]).await.expect(200).json();
     assert_eq!(versions["current_version"], 5, "{versions}");
     let listed = |arguments: &[&str]| {
@@ -117,7 +118,8 @@ async fn who_a_token_names_may_do_what_scopes_and_grants_say() {
         "no token is logged"
     );
 
-    // Whoever makes up keys has the provider asked only so often, and others are unhurt.
+    // Tokens with unknown key IDs cause only a limited number of JWKS fetches, and do not affect other
+    // callers.
     let made_up = (0..30).map(|number| {
         let token = Signer::new(&format!("made-up-{number}")).sign(&provider.claims("ann", "secrets.read"));
         let guesser = nobody.at(0).with(&token);
@@ -131,7 +133,7 @@ async fn who_a_token_names_may_do_what_scopes_and_grants_say() {
     assert_eq!(answer.status, 429, "{}", answer.text());
     ann.at(0).read(URI).await.expect(200);
 
-    // Whoever is known stays so while the provider is away; a new key cannot be looked up.
+    // Cached keys keep working while the provider is down, but a new key cannot be fetched.
     let later = Signer::new("two").sign(&provider.claims("ann", "secrets.read"));
     let token = provider.token("ann");
     drop(provider);
@@ -139,7 +141,7 @@ async fn who_a_token_names_may_do_what_scopes_and_grants_say() {
     refused(&nobody.at(1).with(&later).read(URI).await, 503, "IDP_UNAVAILABLE");
 }
 
-/// Each is told what is wrong with it, at each node.
+/// Checks that every node rejects each invalid token with the reason.
 async fn tokens_that_prove_nothing(provider: &Provider, nobody: &Crud) {
     let good = provider.claims("ann", "secrets.read");
     let signer = &provider.signer;
@@ -198,7 +200,7 @@ async fn tokens_that_prove_nothing(provider: &Provider, nobody: &Crud) {
         assert!(answer.text().contains(words), "{words}: {}", answer.text());
         assert!(answer.header("www-authenticate").contains("invalid_token"));
     }
-    // Other ways to say who one is count for nothing.
+    // Other authentication schemes are not accepted.
     let basic = nobody.request(Method::GET, "/value", &[("uri", URI)]);
     let basic = basic.header(AUTHORIZATION, "Basic YW5uOmFubg==");
     refused(

@@ -1,5 +1,5 @@
-//! What this API writes the others read, and the reverse; lists, bulk operations, copies and moves; and what happens meanwhile,
-//! for whoever develops against it.
+//! The CRUD API's routes: interoperation with the other APIs, listing, bulk operations, copy and move, events
+//! and the audit log.
 
 use super::caller::{Crud, refused};
 use conclave_testkit::{
@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 
 const SECRET: &str = "openbao+kv2://secret/";
 
-/// Else its operations would be done minutes later, over what somebody wrote since.
+/// Otherwise its operations could run minutes later and overwrite newer writes.
 #[tokio::test]
 async fn a_node_without_a_majority_gives_up_a_bulk_request_at_once() {
     let mut cluster = TestCluster::builder()
@@ -100,7 +100,8 @@ async fn this_api_reads_what_the_others_write() {
         .await;
     assert_eq!(value(crud, "from/scaleway#password").await, "p");
 
-    // A field that is put into what others wrote leaves the rest as it was, and does not make the writer its owner.
+    // Writing one field of a secret from another API keeps the other fields, and does not make the writer its
+    // owner.
     crud.write(&format!("{SECRET}from/vault#b"), json!("d"))
         .await
         .expect(200);
@@ -112,7 +113,6 @@ async fn this_api_reads_what_the_others_write() {
     assert!(metadata["data"]["custom_metadata"].is_null(), "{metadata}");
 }
 
-/// A mount of Vault's API is one here, if it keeps versions.
 #[tokio::test]
 async fn only_kv_version_2_mounts_are_served() {
     let cluster = TestCluster::builder().nodes(1).start().await;
@@ -199,7 +199,6 @@ async fn secrets_are_listed_and_searched_in_pages() {
     assert!(!has_more && rest == ["apple", "web/api", "web/app"], "{rest:?}");
 }
 
-/// Each by itself, in their order.
 #[tokio::test]
 async fn bulk_operations_run_in_order_and_fail_independently() {
     let cluster = TestCluster::builder().nodes(1).start().await;

@@ -1,4 +1,4 @@
-//! What each path wants of a token, and for what purpose records say that it was asked.
+//! The scope that each CRUD route requires, and the purpose that its audit entry records.
 
 use super::caller::{Crud, Provider, refused};
 use conclave_testkit::{
@@ -27,9 +27,9 @@ async fn each_path_wants_its_own_scope_and_has_its_own_purpose() {
         .production()
         .setting("crud.issuer", provider.url())
         .setting("crud.provider_authority", &provider.authority().to_string_lossy())
-        // Opens the paths of yaml:// too.
+        // Also enables the yaml:// routes.
         .setting("crud.environment", "test")
-        // Each refusal has a record of its own.
+        // Keep denials from being aggregated in the audit log.
         .setting("limits.refusal_records_per_10_s", "1000")
         .grant("jwt:ann", &["get", "put", "activate", "delete"], &["app/*"])
         .grant("jwt:bob", &["delete"], &["app/*"])
@@ -37,7 +37,7 @@ async fn each_path_wants_its_own_scope_and_has_its_own_purpose() {
         .start()
         .await;
     let nobody = Crud::nobody(&cluster);
-    // Whoever may do everything else.
+    // A caller with every scope except one.
     let without = |lacking: &str| {
         let scopes = SCOPES.iter().filter(|scope| **scope != lacking);
         let scopes: Vec<String> = scopes.map(|scope| format!("secrets.{scope}")).collect();
@@ -90,7 +90,8 @@ async fn each_path_wants_its_own_scope_and_has_its_own_purpose() {
     purposes.sort_unstable();
     assert_eq!(denied(&cluster, "ann"), purposes);
 
-    // To delete a field is to write what is left: who may not do that is refused, and recorded so.
+    // Deleting a field writes the remaining fields, so it is denied without write permission. The denial is
+    // audited as a delete.
     let bob = nobody.with(&provider.token("bob"));
     let field = format!("{URI}#a");
     refused(&bob.delete(&[("uri", &field)]).await, 403, "SECRET_AUTHZ_FAILED");
@@ -98,7 +99,7 @@ async fn each_path_wants_its_own_scope_and_has_its_own_purpose() {
     events_end_with_their_token(&provider, &nobody).await;
 }
 
-/// The connection says nothing of who has it.
+/// Checks that an event stream closes when its token expires, although the connection itself has no identity.
 async fn events_end_with_their_token(provider: &Provider, nobody: &Crud) {
     let mut claims = provider.claims("cleo", "secrets.read_metadata");
     claims["exp"] = json!(claims["iat"].as_u64().expect("a time") + 3);
@@ -122,7 +123,7 @@ async fn asked(caller: &Crud, method: &str, path: &str, said: &Value) -> Answer 
     send(caller.request(method, path, &query)).await
 }
 
-/// For what somebody was refused, in the order of the words.
+/// The purposes of a subject's denied requests, sorted.
 fn denied(cluster: &TestCluster, subject: &str) -> Vec<String> {
     let list = ["--json", "audit", "list", "--limit", "100", "--effect", "deny"];
     let listed = cluster.succeed(&[&list[..], &["--subject", subject]].concat());

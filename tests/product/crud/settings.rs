@@ -1,4 +1,4 @@
-//! What the API's own variables say: a cluster for development asks for no tokens, and every other one does.
+//! The CRUD API's authentication settings. Only a development cluster may run without tokens.
 
 use super::caller::{Crud, Provider, refused};
 use conclave_testkit::TestCluster;
@@ -11,12 +11,12 @@ async fn only_a_cluster_for_development_is_open() {
     let mut cluster = TestCluster::builder().nodes(1).start().await;
     let dev = Crud::nobody(&cluster);
     dev.write(YAML, json!({"a": 1})).await.expect(200);
-    // A token that nobody could check says nothing.
+    // Without a provider, the token is ignored.
     let read = dev.with("opaque").get("", &[("uri", YAML)]).await.expect(200);
     assert_eq!(read.json(), json!({"a": 1}));
     dev.get("/audit", &[]).await.expect(200);
 
-    // What a program's own settings say, the node takes over.
+    // The node honours the original API's environment variables.
     let provider = Provider::start().await;
     cluster.stop(0).await;
     for (name, value) in [

@@ -1,4 +1,4 @@
-//! URIs are read as their official parser reads them, that of PyPI's `secrets-sdk`.
+//! Differential test of URI parsing against the official parser in PyPI's `secrets-sdk`.
 
 use super::caller::Crud;
 use conclave_testkit::{
@@ -41,11 +41,11 @@ async fn uris_are_read_as_their_official_parser_reads_them() {
         assert_eq!(error, expected(&read), "{uri}: {read}: {}", answer.text());
         *kinds.entry(error).or_default() += 1;
     }
-    // Otherwise it would compare little.
+    // Make sure that the generated URIs cover enough outcomes.
     assert!(kinds.len() >= 7 && kinds["SECRET_NOT_FOUND"] > 30, "{kinds:?}");
 }
 
-/// The code of the answer to a read of this URI, where there are no secrets.
+/// The error code for reading this URI in an empty cluster, given the official parser's result.
 fn expected(read: &Value) -> &str {
     if let Some(code) = read["refused"].as_str() {
         return code;
@@ -58,7 +58,7 @@ fn expected(read: &Value) -> &str {
                 .parse::<u32>()
                 .is_ok_and(|number| number > 0 && !value.starts_with('+'))
     };
-    // It takes parameters that mean nothing here, and any version.
+    // The official parser accepts any version, and parameters that Conclave does not support.
     if parameters.len() > 1 || !parameters.iter().all(is_version) {
         return "AMBIGUOUS_QUERY";
     }
@@ -75,7 +75,7 @@ fn expected(read: &Value) -> &str {
     }
 }
 
-/// URIs of pieces that mean something, in any order. Always the same ones.
+/// Generates URIs from meaningful fragments in random order, with a fixed seed.
 fn uris(count: usize) -> Vec<String> {
     let scheme = prop::sample::select(vec![
         "openbao+kv2",

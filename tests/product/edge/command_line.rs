@@ -1,7 +1,6 @@
-//! The command as people meet it: on a terminal, with prompts that hide and questions before
-//! destruction; its messages about configurations; and the lines that `conclave dev` and
-//! `conclave pki` are made to be followed by. (What scripts rely on is in `tests/command.rs`, what
-//! programs get of `conclave dev` in `tests/dev_mode.rs`.)
+//! Interactive use of the CLI: hidden prompts and confirmations on a terminal, configuration errors, and the
+//! instructions that `conclave dev` and `conclave pki` print. `command.rs` and `dev_mode.rs` cover use from
+//! scripts.
 
 use conclave_dev::{PortChoice, Ports};
 use conclave_testkit::{PATIENCE, PROGRAM, TestCluster, eventually, skip};
@@ -30,7 +29,7 @@ async fn people_at_a_terminal() {
     if Command::new("script").arg("--version").output().is_err() {
         return skip("the program `script` of util-linux is missing: nothing is tried on a terminal");
     }
-    // A value is asked for twice and never shown.
+    // The value is prompted for twice and never echoed.
     let mut put = Terminal::run(&cluster, &["put", "app/typed"]).await;
     put.answer_hidden("Value: ", "typed secret").await;
     put.answer_hidden("Value again: ", "typed secret").await;
@@ -44,7 +43,7 @@ async fn people_at_a_terminal() {
     assert_eq!(code, 5, "{shown}");
     assert!(shown.contains("differ"), "{shown}");
 
-    // A newline at the end for people; exactly the bytes for a pipe.
+    // A terminal gets a trailing newline, and a pipe gets the exact bytes.
     let (shown, code) = Terminal::run(&cluster, &["get", "app/typed"]).await.end().await;
     assert_eq!((shown.as_str(), code), ("typed secret\r\n", 0));
     let piped = cluster
@@ -54,7 +53,7 @@ async fn people_at_a_terminal() {
         .expect("it runs");
     assert_eq!(piped.stdout, b"typed secret");
 
-    // What a terminal would obey is not sent there unless that is wanted; a pipe gets the bytes.
+    // Escape sequences reach a terminal only on request. A pipe gets the exact bytes.
     let obeyed = b"\x1b]0;title\x07\x1b[31mred";
     let put = cluster.client().put("app/typed-over", obeyed).await;
     put.expect("a put");
@@ -70,7 +69,7 @@ async fn people_at_a_terminal() {
     let piped = cluster.run(&["get", "app/typed-over"]);
     assert_eq!(piped.stdout, obeyed);
 
-    // Destruction asks, and anything but yes is no.
+    // Destructive commands ask for confirmation, and accept only "yes".
     for (destructive, answer, expected) in [
         (&["delete", "app/typed"][..], "no", 1),
         (&["delete", "app/typed"][..], "y", 1),
@@ -106,8 +105,8 @@ async fn people_at_a_terminal() {
     verified_at_a_terminal(&cluster).await;
 }
 
-/// The scrub at this pace would need many minutes; a verification has a pace of its own, and shows
-/// that it goes on.
+/// Checks that `cluster verify` shows its progress, and is not limited by the scrub rate, at which it would
+/// take many minutes.
 async fn verified_at_a_terminal(cluster: &TestCluster) {
     let client = cluster.client();
     let mut value = vec![0; 1 << 20];
@@ -231,7 +230,7 @@ fn configurations_are_judged_line_by_line() {
         assert_eq!(code, Some(5), "{said}");
         assert!(said.contains(expected), "{expected} is not in:\n{said}");
     }
-    // Flags and environment lie over the file.
+    // Flags and environment variables override the file.
     let (_, said) = check(text, &["--set", "limits.header_bytes=16384"]);
     assert!(!said.contains("header_bytes"), "{said}");
     let (code, said) = check(text, &["--set", "limits.haeder_bytes=16384"]);
@@ -258,7 +257,7 @@ fn shells_get_completions() {
     assert!(help.contains("3 not found, 4 denied, 5 invalid"), "{help}");
 }
 
-/// What `conclave dev` prints for people can be pasted as it stands.
+/// The commands that `conclave dev` prints can be pasted unchanged.
 #[tokio::test]
 async fn the_lines_of_dev_can_be_pasted() {
     let outer = tempfile::tempdir().expect("a temporary folder");
@@ -295,7 +294,7 @@ async fn the_lines_of_dev_can_be_pasted() {
         .iter()
         .position(|line| line == "In another terminal:")
         .expect("lines to paste");
-    // Those for Vault's clients, which are not everywhere, come after an empty line.
+    // The commands for Vault's clients, which may not be installed, follow an empty line.
     let pasted: Vec<&str> = said[after + 1..]
         .iter()
         .map_while(|line| line.strip_prefix("  "))
@@ -326,8 +325,7 @@ async fn the_lines_of_dev_can_be_pasted() {
     assert!(ended.success(), "{ended}");
 }
 
-/// What people see of a node that is killed, and Ctrl-C as a terminal gives it: to the whole process
-/// group.
+/// The message about a killed node, and Ctrl-C, which a terminal sends to the whole process group.
 #[tokio::test]
 async fn dev_at_a_terminal() {
     if Command::new("script").arg("--version").output().is_err() {
@@ -382,7 +380,7 @@ async fn dev_at_a_terminal() {
     assert!(!data_dir.join("runtime.json").exists(), "it stopped in order");
 }
 
-/// With nothing but `conclave pki` and `conclave seal generate-key`, a node that is no dev cluster.
+/// Sets up a production node with only `conclave pki` and `conclave seal generate-key`.
 #[tokio::test]
 async fn files_of_pki_make_a_node() {
     let folder = tempfile::tempdir().expect("a temporary folder");
@@ -473,7 +471,7 @@ key_file = "seal.key"
     assert!(ended.success(), "{ended}");
 }
 
-/// A command on a terminal of its own, by `script` of util-linux.
+/// A CLI process on its own pseudo-terminal, provided by util-linux's `script`.
 struct Terminal {
     child: Child,
     input: ChildStdin,
@@ -487,7 +485,7 @@ impl Terminal {
         Self::start(&cluster.command(), arguments).await
     }
 
-    /// With the variables of a command.
+    /// Starts the CLI with the environment variables of `environment`.
     async fn start(environment: &Command, arguments: &[&str]) -> Self {
         let quoted = |text: &str| format!("'{}'", text.replace('\'', r"'\''"));
         let words: Vec<String> = arguments.iter().map(|argument| quoted(argument)).collect();
@@ -552,7 +550,7 @@ impl Terminal {
         self.input.flush().await.expect("script reads");
     }
 
-    /// Answers once the terminal has ceased to show what is typed, as a person does.
+    /// Types the answer once the terminal has turned echo off, as a user would.
     async fn answer_hidden(&mut self, question: &str, answer: &str) {
         self.wait_for(question).await;
         let device = fs::File::open(&self.device).expect("the terminal");
@@ -569,7 +567,7 @@ impl Terminal {
         self.answer(question, answer).await;
     }
 
-    /// All that was shown, and the exit code.
+    /// Waits for the process to exit, and returns its output and exit code.
     async fn end(mut self) -> (String, i32) {
         while self.read().await {}
         drop(self.input);

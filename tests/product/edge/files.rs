@@ -1,5 +1,6 @@
-//! Files as people and programs leave them: bundles joined anyhow, grants that are empty for a moment, keys that a
-//! group may read, certificates of tomorrow. Check, start and reload judge them alike, and say what is wrong.
+//! Imperfect input files: carelessly concatenated CA bundles, briefly empty grants, group-readable keys, and
+//! certificates that are not yet valid. `config check`, startup and reload treat them alike, and report the
+//! problem.
 
 use conclave_client::Client;
 use conclave_pki::{Authority, AuthorityKind, ClientName, NodeName, Validity};
@@ -54,7 +55,7 @@ async fn every_authority_of_a_bundle_counts_however_it_was_saved() {
             health.await;
         }
     }
-    // Half of one: said with its line, and the old stay.
+    // A truncated certificate is reported with its line number, and the old CAs stay active.
     let cut = &theirs[..theirs.len() / 2];
     fs::write(&bundle, format!("{ours}{cut}")).expect("the bundle");
     let errors = reload(&mut cluster, reloads + 1.0).await;
@@ -132,7 +133,8 @@ async fn a_reload_locks_nobody_out() {
         })
         .await;
     }
-    // Without the only operator's line, whose certificate may be stolen, the others' hold.
+    // A file without the only operator's line is accepted, because that certificate may be stolen. The other
+    // grants apply.
     let others = "\"uri:app\" = [{ action = [\"get\"], secret = [\"*\"] }]\n";
     for (text, is_operator) in [(others, false), (&whole, true)] {
         fs::write(&grants, text).expect("the grants");
@@ -147,7 +149,7 @@ async fn a_reload_locks_nobody_out() {
     }
     let log = requests::log(&cluster, 0);
     assert!(log.contains("give nobody the right `operate`"), "{log}");
-    // A cluster without grants starts, and says it; one whose file comes later takes them up by itself.
+    // A node starts with empty grants and warns. It loads them automatically once the file has some.
     cluster.stop(0).await;
     fs::write(&grants, "").expect("the grants");
     let checked = check(&cluster);
@@ -175,7 +177,7 @@ async fn a_reload_locks_nobody_out() {
         answers(&cluster).await
     })
     .await;
-    // So does one that is told to follow its file.
+    // A node that is configured to watch the file also reloads it automatically.
     fs::write(&grants, others).expect("the grants");
     eventually("the operator has none", PATIENCE, async || {
         match cluster.status(0).await {
@@ -218,7 +220,7 @@ async fn check_start_and_reload_have_one_rule_for_who_may_read_a_key() {
         let mut start = Command::new(*PROGRAM);
         start.args(["server", "--config"]).arg(&cluster.node(0).config);
         let started = start.output().expect("it runs");
-        // The other one runs on its data.
+        // Startup always fails, because the running node has locked the data directory.
         assert!(!started.status.success());
         assert_eq!(
             text(&started.stderr).contains("read by others"),
@@ -228,7 +230,7 @@ async fn check_start_and_reload_have_one_rule_for_who_may_read_a_key() {
     }
     set(0o600, Some(rustix::process::geteuid().as_raw()));
 
-    // The seal key alike; the node keeps what it has, and says that it will start sealed.
+    // The same rule applies to the seal key. The node stays unsealed, and warns that it will start sealed.
     let seal_key = cluster.layout().seal_key();
     fs::set_permissions(&seal_key, fs::Permissions::from_mode(0o644)).expect("the key is ours");
     cluster.signal(0, Signal::HUP);
@@ -250,7 +252,8 @@ fn the_unit_leaves_the_node_all_of_proc() {
     assert!(!UNIT.lines().any(|line| line.starts_with("ProcSubset=")));
 }
 
-/// The unit's `RestartPreventExitStatus`: after such an end a node stays down for good.
+/// Whether an exit code is in the unit's `RestartPreventExitStatus`, so that systemd does not restart the
+/// node.
 fn is_final(code: Option<i32>) -> bool {
     let codes = UNIT
         .lines()
@@ -283,13 +286,13 @@ async fn what_time_or_others_may_mend_ends_no_node_for_good() {
         fs::write(&path, whole).expect("written");
         fs::set_permissions(&path, fs::Permissions::from_mode(0o600)).expect("it is ours");
     }
-    // What only a change of the configuration mends.
+    // An error that only a configuration change can fix.
     let config = fs::read_to_string(&cluster.node(0).config).expect("the configuration");
     fs::write(&cluster.node(0).config, format!("unknown = 1\n{config}")).expect("written");
     assert!(is_final(ends(&mut cluster).await));
     fs::write(&cluster.node(0).config, config).expect("written");
 
-    // A machine whose clock is in the past: its certificate is one of tomorrow.
+    // A host whose clock is behind sees its certificate as not yet valid.
     let soon = SystemTime::now() + Duration::from_secs(5);
     write_node_certificate(&cluster, soon);
     let code = ends(&mut cluster).await;
@@ -297,7 +300,7 @@ async fn what_time_or_others_may_mend_ends_no_node_for_good() {
     assert!(requests::log(&cluster, 0).contains("not valid yet"));
     cluster.spawn(0);
     eventually("it starts once its time has come", PATIENCE, async || {
-        // As whoever supervises it does.
+        // Restart the node, as a supervisor would.
         if !cluster.runs(0) {
             cluster.wait_for_end(0).await;
             cluster.spawn(0);
@@ -307,7 +310,7 @@ async fn what_time_or_others_may_mend_ends_no_node_for_good() {
     .await;
 }
 
-/// Whether the node tells its status to the operator.
+/// Whether the node returns its status to the operator.
 async fn answers(cluster: &TestCluster) -> Result<(), String> {
     let status = cluster.status(0).await;
     status.map(drop).ok_or_else(|| "no answer".to_owned())
@@ -336,7 +339,7 @@ fn write_node_certificate(cluster: &TestCluster, from: SystemTime) {
         .expect("written");
 }
 
-/// Another client CA, and one of its clients.
+/// Creates another client CA and a certificate from it.
 fn other_client(cluster: &TestCluster) -> (String, Identity) {
     let authority = Authority::generate(AuthorityKind::Clients, "other", Validity::days(1)).expect("a CA");
     let name = ClientName::parse("uri:other").expect("a name");
@@ -354,20 +357,21 @@ fn other_client(cluster: &TestCluster) -> (String, Identity) {
     (authority.certificate_pem().to_owned(), identity)
 }
 
-/// Where the node's configuration and its keys lie.
+/// The directory of the node's configuration and keys.
 fn folder(cluster: &TestCluster) -> PathBuf {
     let folder = cluster.node(0).config.parent();
     folder.expect("the node's folder").to_owned()
 }
 
-/// A client on connections of its own.
+/// A client with its own connections.
 fn client(cluster: &TestCluster, identity: &Identity) -> Client {
     cluster
         .client_as(Some(identity))
         .with_timeout(Duration::from_secs(2))
 }
 
-/// SIGHUP, for the so many-th time; what was not taken up, as the status has it.
+/// Sends SIGHUP and waits until the node has reloaded `times` times in total. Returns the reload errors in
+/// its status.
 async fn reload(cluster: &mut TestCluster, times: f64) -> Vec<String> {
     cluster.signal(0, Signal::HUP);
     eventually(

@@ -1,4 +1,4 @@
-//! HEAD is answered without a body, by either version of HTTP, whatever the route says to it.
+//! HEAD requests get no response body, over HTTP/1.1 and HTTP/2, whatever the route returns.
 
 use conclave_testkit::{Identity, TestCluster, raw};
 use hyper::Version;
@@ -27,7 +27,7 @@ async fn no_answer_to_head_has_a_body() {
         for identity in [Some(&administrator), None] {
             by_second.push(head(&cluster, identity, path, "127.0.0.1").await);
         }
-        // Refused before the route is asked.
+        // This request is rejected before routing.
         head(&cluster, None, path, "elsewhere.example").await;
         let request = format!("HEAD {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n");
         let answer = raw::send(&cluster, 0, &request).await;
@@ -37,7 +37,7 @@ async fn no_answer_to_head_has_a_body() {
     }
 }
 
-/// The status of HEAD by HTTP/2.
+/// Sends HEAD over HTTP/2 and returns the status.
 async fn head(cluster: &TestCluster, identity: Option<&Identity>, path: &str, host: &str) -> u16 {
     let request = cluster
         .http(identity)
@@ -46,7 +46,7 @@ async fn head(cluster: &TestCluster, identity: Option<&Identity>, path: &str, ho
     let answer = request.send().await.expect("an answer");
     assert_eq!(answer.version(), Version::HTTP_2);
     let status = answer.status().as_u16();
-    // A body would be against the protocol, and end the stream with an error.
+    // A body would violate the protocol and reset the stream.
     let body = answer.bytes().await.expect("a whole answer");
     assert!(body.is_empty(), "{path}: {body:?}");
     status

@@ -1,5 +1,5 @@
-//! Callers with certificates and without: whom a certificate names, which ones fail the handshake,
-//! and who is `dev`.
+//! Client certificate authentication: the principal that a certificate maps to, certificates that fail the
+//! handshake, and when a caller without one is `dev`.
 
 use conclave_client::ClientError;
 use conclave_pki::{write_certificate, write_private_key};
@@ -30,7 +30,7 @@ async fn a_certificate_names_one_principal() {
         .grant("cn:app@example.org", &["get", "put"], &["cn/*"])
         .start()
         .await;
-    // Principals keep their type: equal names of two types are two callers.
+    // A principal includes its type, so the same name with two types is two principals.
     let principals = [
         ("uri:spiffe://prod/app", "uri/a"),
         ("email:app@example.org", "email/a"),
@@ -57,7 +57,7 @@ async fn a_certificate_names_one_principal() {
         cluster.client_as(Some(&common)).put("cn/a", b"value").await,
         Ok(1)
     );
-    // The first type that is there wins, and names of others add nothing.
+    // The first name type that is present wins, and the other names grant nothing.
     let several = made(&cluster, "several", |params| {
         common_name(params, "app@example.org");
         params.subject_alt_names = vec![
@@ -73,7 +73,7 @@ async fn a_certificate_names_one_principal() {
         Err(ClientError::Denied(_))
     ));
 
-    // Nothing that a request says of its caller is believed.
+    // Identity headers in a request are ignored.
     let http = cluster.http(Some(&several));
     let response = http
         .post(format!("{}/api/get", cluster.api(0)))
@@ -189,7 +189,7 @@ async fn certificates_that_fail_the_handshake(cluster: &TestCluster) {
         let http = cluster.http(Some(identity));
         let answer = requests::setec(&http, cluster, 0, "list", json!({})).await;
         assert!(answer.is_err(), "{what}: {answer:?}");
-        // Our own client says what is wrong, at once, and that trying again is no use.
+        // The Rust client reports the problem immediately and does not retry.
         let client = cluster.client_as(Some(identity)).with_timeout(LONG);
         let mut follower = client.follow_events(StreamRequest::default());
         let (asked, followed) = (client.list().await.err(), follower.next().await.err());
@@ -206,10 +206,11 @@ async fn certificates_that_fail_the_handshake(cluster: &TestCluster) {
     assert!(cluster.client().list().await.is_ok(), "the node is unharmed");
 }
 
-/// Nobody waits so long in a test: who gives up only then fails it.
+/// A client timeout so long that the test fails if the client retries until it expires.
 const LONG: Duration = Duration::from_secs(3600);
 
-/// 403, a log line, a metric, and no entry.
+/// Checks that a caller without a certificate gets 403, is logged and counted in a metric, and is not
+/// audited.
 async fn without_a_certificate(cluster: &TestCluster) {
     let records = requests::audit(cluster).await.len();
     let entries = cluster.status(0).await.expect("a status").last_log_index;
@@ -236,7 +237,7 @@ async fn without_a_certificate(cluster: &TestCluster) {
     let refused = requests::metric(cluster, 0, "conclave_unidentified_callers_total").await - counted;
     assert_eq!(refused, 43.0);
     requests::logs(cluster, 0, "no client certificate was shown").await;
-    // Looks at the status, ticks, and counts of what others were refused before; not 43 refusals.
+    // Allow for status requests, ticks and earlier aggregated denials, but not for these 43 denials.
     let now = cluster.status(0).await.expect("a status").last_log_index;
     assert!(now <= entries.map(|index| index + 20), "{entries:?} to {now:?}");
     let by_nobody: Vec<_> = requests::audit(cluster)
@@ -250,7 +251,8 @@ async fn without_a_certificate(cluster: &TestCluster) {
 
 #[tokio::test]
 async fn dev_is_confined_to_clusters_made_so_on_loopback_without_a_tailnet() {
-    // A dev cluster: everybody is `dev`, with all rights, and every start says so.
+    // In a dev cluster, a caller without a certificate is `dev` and has all permissions. Every start warns
+    // about that.
     let mut cluster = TestCluster::builder().nodes(1).start().await;
     let nobody = cluster.client_as(None);
     assert_eq!(nobody.put("dev/a", b"value").await, Ok(1));
@@ -271,15 +273,14 @@ async fn dev_is_confined_to_clusters_made_so_on_loopback_without_a_tailnet() {
     cluster.stop(0).await;
     cluster.restart(0).await;
     assert_eq!(loud(&cluster), 2);
-    // A certificate still counts, with its own rights only.
+    // A caller with a certificate still has only its own permissions.
     let known = cluster.client_as(Some(&cluster.identity("uri:nobody")));
     assert!(matches!(
         known.get("dev/a", None).await.err(),
         Some(ClientError::Denied(_))
     ));
 
-    // One condition less, and callers without a certificate are nobody: not marked in the
-    // configuration any more.
+    // Without `dev` in the configuration, callers without a certificate are unauthenticated.
     cluster.stop(0).await;
     folders::configure(&cluster, 0, |config| {
         config.insert("dev".into(), false.into());
@@ -288,7 +289,7 @@ async fn dev_is_confined_to_clusters_made_so_on_loopback_without_a_tailnet() {
     cluster.restart(0).await;
     refuses_nobody(&cluster).await;
     assert_eq!(loud(&cluster), 2);
-    // Marked, but in reach of others, or on a tailnet: it does not even start.
+    // With `dev`, a node refuses to start if other hosts can reach it or if it is on a tailnet.
     cluster.stop(0).await;
     for (name, key, value) in [
         (
@@ -310,7 +311,7 @@ async fn dev_is_confined_to_clusters_made_so_on_loopback_without_a_tailnet() {
     }
     drop(cluster);
 
-    // A cluster that was made without the mark never gets it.
+    // A cluster that was not bootstrapped as a dev cluster never becomes one.
     let mut cluster = TestCluster::builder().nodes(1).production().start().await;
     refuses_nobody(&cluster).await;
     cluster.stop(0).await;
@@ -336,7 +337,7 @@ async fn refuses_nobody(cluster: &TestCluster) {
     assert!(matches!(refused, ClientError::Denied(_)), "{refused:?}");
 }
 
-/// A certificate of the client CA, as nobody should make it.
+/// Issues an unusual certificate from the client CA.
 fn made(cluster: &TestCluster, file: &str, change: impl FnOnce(&mut CertificateParams)) -> Identity {
     let (certificate, key) = cluster.layout().client_authority();
     let key = KeyPair::from_pem(&fs::read_to_string(key).expect("the CA's key")).expect("a key");

@@ -1,5 +1,5 @@
-//! Keys of Scaleway's API: whoever holds one may do what it allows, at every node and as long as it lives, and nothing of
-//! its secret half lies anywhere.
+//! Authentication with Scaleway API keys. A key has its permissions on every node until it is deleted, and
+//! its secret key is never stored or logged.
 
 use conclave_client::ClientError;
 use conclave_proto::{
@@ -15,7 +15,7 @@ use reqwest::{Method, RequestBuilder, header::CONTENT_TYPE};
 use serde_json::{Value, json};
 use std::{fs, path::Path};
 
-/// Whoever presents something as a secret key, to one node after the other.
+/// A Scaleway client that presents an arbitrary secret key, or none. It calls the nodes round-robin.
 struct Holder {
     http: Setec,
     presents: Option<String>,
@@ -36,7 +36,7 @@ async fn a_key_works_everywhere_until_it_is_deleted() {
     let upper_case = made.secret_key.to_uppercase();
     Holder::of(&cluster, &upper_case).list("nl-ams").await.expect(200);
 
-    // What the others hold allows less.
+    // The other keys have fewer permissions.
     let secret = holder.create("fr-par", "/a", "x").await.expect(200).json();
     let reader = make(&cluster, 1, Permission::Read, Some("/a")).await;
     let reader = Holder::of(&cluster, &reader.secret_key);
@@ -55,7 +55,7 @@ async fn a_key_works_everywhere_until_it_is_deleted() {
             .expect(403);
     }
 
-    // A certificate counts for nothing here.
+    // This API ignores client certificates.
     let nobody = Holder {
         http: Setec::administrator(&cluster),
         presents: None,
@@ -71,7 +71,7 @@ async fn a_key_works_everywhere_until_it_is_deleted() {
     let deleted = cluster.succeed(&["keys", "delete", &made.access_key]);
     assert!(deleted.contains(&made.access_key), "{deleted}");
     for node in 0..cluster.len() {
-        // Also where nothing is looked up, and where the request is wrong.
+        // Authentication also applies to routes that read no data, and to invalid requests.
         for path in [
             "secret-types?organization_id=00000000-0000-4000-8000-000000000000",
             "secrets/x",
@@ -131,7 +131,7 @@ async fn who_is_not_known_is_told_why() {
     let unknown_region = known.list("us-east").await.expect(400).json();
     assert_eq!(unknown_region["details"][0]["argument_name"], "region");
 
-    // A sealed node knows nobody, and says that it is sealed.
+    // A sealed node cannot authenticate any key, and reports that it is sealed.
     cluster.stop(2).await;
     cluster.set_environment(2, "CONCLAVE_SEAL__KEY_FILE", "/nowhere/seal.key");
     cluster.spawn(2);
@@ -184,7 +184,7 @@ async fn a_project_is_a_namespace_and_a_region_a_store_in_it() {
     let own = make(&cluster, 0, Permission::Full, None).await;
     let own = Holder::of(&cluster, &own.secret_key);
 
-    // Each region and project has secrets of its own, and Vault's API finds them where they are mounted.
+    // Each region and project has its own secrets, which the Vault API serves at the corresponding mount.
     for (holder, region, kept_at) in [
         (&own, "fr-par", "secret"),
         (&own, "nl-ams", "nl-ams"),
@@ -233,7 +233,7 @@ async fn a_project_is_a_namespace_and_a_region_a_store_in_it() {
             refused.err()
         );
     }
-    // Keys end with their namespace.
+    // Deleting a namespace revokes its keys.
     vault(&cluster, Method::DELETE, "sys/namespaces/team")
         .await
         .expect(200);
@@ -258,7 +258,7 @@ async fn only_who_has_the_rights_gives_them_and_nothing_is_left_of_a_secret_key(
         let refused = client.create_scaleway_key(&wanted(Permission::Read, None)).await;
         assert!(matches!(refused, Err(ClientError::Denied(_))), "{principal}");
     }
-    // What a tag opens is not for everybody who operates.
+    // `operate` alone cannot create a key that could gain a tag's permissions.
     let operator = cluster.client_as(Some(&cluster.identity("uri:operator")));
     for (scopes, is_made) in [("secrets", false), ("auth_keys", false), ("all:read", true)] {
         let request = CreateApiKey {
@@ -322,7 +322,7 @@ async fn only_who_has_the_rights_gives_them_and_nothing_is_left_of_a_secret_key(
     }
 }
 
-/// Databases delete files while they are looked at.
+/// Visits every file below a directory. Ignores errors, because the databases delete files concurrently.
 fn each_file(folder: &Path, look: &mut impl FnMut(&Path, &[u8])) {
     for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
         let path = entry.path();
@@ -348,7 +348,7 @@ async fn make(cluster: &TestCluster, node: usize, permission: Permission, path: 
     client.create_scaleway_key(&wanted).await.expect("a key")
 }
 
-/// Asks Vault's API as the holder of its root token.
+/// Calls the Vault API with the root token.
 async fn vault(cluster: &TestCluster, method: Method, path: &str) -> Answer {
     let token = cluster.layout().root_token().expect("a root token");
     let request = Setec::new(cluster, None).bare(method, &format!("/v1/{path}"));

@@ -1,5 +1,5 @@
-//! Machines that joined: each is known by the certificate that the cluster gave it, may do what is granted to its tags, and
-//! nothing more from the moment on at which somebody was told that this changed. By every node, on connections that are open.
+//! Authentication of devices. A device presents the certificate that the cluster issued, and has the grants
+//! of its tags. Once a change is acknowledged it applies on every node, including open connections.
 
 use conclave_client::ClientError;
 use conclave_pki::{Authority, AuthorityKind, ClientName, DeviceName, RequestedKey, Validity};
@@ -16,7 +16,7 @@ use std::{fs, time::Duration};
 
 const SECRET: &str = "ci/token";
 
-/// A machine that joined, with connections to every node.
+/// An enrolled device with connections to every node.
 struct Joined {
     id: String,
     identity: Identity,
@@ -37,7 +37,7 @@ async fn start() -> (TestCluster, Tailnet) {
     (cluster, tailnet)
 }
 
-/// A test that asks the next node at once finds what a node forgot that only lags behind.
+/// Calls the next node immediately after each change, to catch a lagging node that uses stale state.
 #[tokio::test]
 async fn a_change_to_a_device_applies_immediately_at_every_node() {
     let (cluster, tailnet) = &start().await;
@@ -54,7 +54,8 @@ async fn a_change_to_a_device_applies_immediately_at_every_node() {
         let path = format!("device/{}", machine.id);
         tailnet.at(first).delete(&path).await.expect(200);
         for node in [third, second, first] {
-            // A node that lagged behind finds out by the command, and says the reason from then on.
+            // A lagging node learns of the deletion when its command is rejected, and gives the reason from
+            // then on.
             machine.at(node).await.expect(403);
             let refused = machine.at(node).await.expect(403);
             assert!(refused.text().contains("deleted"), "{}", refused.text());
@@ -75,7 +76,7 @@ async fn a_device_certificate_from_another_ca_is_denied() {
             .is_err()
     );
 
-    // By himself, and by an authority that is called as the right one.
+    // A self-signed certificate, and one from a CA with the same name as the real one.
     let key_pair = KeyPair::generate().expect("a key pair");
     let mut params = CertificateParams::default();
     params.distinguished_name = rcgen::DistinguishedName::new();
@@ -134,7 +135,7 @@ async fn a_ca_rotation_keeps_devices_unless_it_follows_a_leak() {
         let detail = record.detail.as_deref().unwrap_or_default();
         detail.contains("certificate authority")
     });
-    // The first that was needed, and two others.
+    // The creation of the first CA, and two rotations.
     assert_eq!(rotations.count(), 3, "{recorded:#?}");
 }
 
@@ -164,7 +165,7 @@ async fn a_sealed_or_isolated_node_reports_an_outage_to_a_device() {
     .await;
     machine.at(0).await.expect(200);
 
-    // Alone the last one cannot confirm anything.
+    // Without a quorum, the last node cannot confirm the device.
     for node in [1, 2] {
         cluster.kill(node).await;
     }
@@ -194,7 +195,7 @@ async fn get(http: &Setec) -> Answer {
 }
 
 impl Joined {
-    /// Asks a node for the secret, by a connection that is open if there is one.
+    /// Requests the secret from a node, reusing an open connection if there is one.
     async fn at(&self, node: usize) -> Answer {
         get(&self.http.at(node)).await
     }

@@ -1,5 +1,5 @@
-//! Callers on a tailnet, as the local daemon names them: a scripted daemon on a unix socket, a real
-//! node that believes it. The node's own address (of loopback) counts as one of the daemon's.
+//! Authentication of tailnet callers through the local tailscaled. A real node queries a mock daemon on a
+//! Unix socket, which reports loopback as one of its tailnet addresses.
 
 use bytes::Bytes;
 use conclave_testkit::{
@@ -21,10 +21,10 @@ use tokio::{net::UnixListener, task::JoinHandle};
 
 const CAPABILITY: &str = "tailscale.com/cap/secrets";
 const CAPABILITY_OLDER: &str = "https://tailscale.com/cap/secrets";
-/// How long an answer about a connection, and about the daemon itself, may be believed.
+/// How long a node may cache a caller's identity and the daemon's status.
 const BELIEVED: Duration = Duration::from_secs(10);
 
-/// Starts a daemon, and a node that asks it about callers and has the secret `dev/a`.
+/// Starts a daemon, and a node that queries it and has the secret `dev/a`.
 async fn start() -> (TestCluster, Daemon) {
     let daemon = Daemon::start();
     let cluster = node_with(&daemon).await;
@@ -35,7 +35,7 @@ async fn start() -> (TestCluster, Daemon) {
 #[tokio::test]
 async fn users_and_tagged_nodes_have_their_own_capabilities() {
     let (cluster, daemon) = &start().await;
-    // Addresses mapped into IPv6 are asked about plainly.
+    // IPv4-mapped IPv6 addresses are looked up as IPv4.
     daemon.names(
         alice(),
         &[(
@@ -63,8 +63,8 @@ async fn users_and_tagged_nodes_have_their_own_capabilities() {
         "{asked:?}"
     );
 
-    // What the configuration grants to a certificate of that name is not hers, and what a tagged
-    // node may do is not its registrant's.
+    // A tailnet user does not get the grants of a certificate with the same name, and a user does not share
+    // the capabilities of a tagged node that they registered.
     daemon.names(
         tagged(),
         &[(CAPABILITY, json!([{"action": ["info"], "secret": ["*"]}]))],
@@ -72,7 +72,7 @@ async fn users_and_tagged_nodes_have_their_own_capabilities() {
     let tagged = caller(cluster);
     says(cluster, &tagged, "info", json!({"Name": "dev/a"}), 200).await;
     says(cluster, &tagged, "get", json!({"Name": "dev/a"}), 403).await;
-    // Whoever is known and has no capability has no rights.
+    // An identified caller without a capability has no permissions.
     daemon.names(bob(), &[]);
     let bob = caller(cluster);
     says(cluster, &bob, "get", json!({"Name": "dev/a"}), 403).await;
@@ -118,7 +118,7 @@ async fn the_newer_capability_name_overrides_the_older() {
     daemon.names(alice(), &[(CAPABILITY_OLDER, rule("get"))]);
     let older = caller(cluster);
     says(cluster, &older, "get", json!({"Name": "dev/a"}), 200).await;
-    // Where the newer one is there, the older adds nothing.
+    // If the newer capability is present, the older one is ignored.
     daemon.names(
         alice(),
         &[(CAPABILITY, rule("info")), (CAPABILITY_OLDER, rule("get"))],
@@ -142,7 +142,7 @@ async fn a_certificate_takes_precedence_over_the_daemon() {
     assert_eq!(daemon.asked().len(), asked_before, "nobody needed to be asked");
 }
 
-/// One bad rule, and what Go's JSON takes, cost nobody the other rights.
+/// Also covers the lenient forms that Go's JSON decoder accepts.
 #[tokio::test]
 async fn an_invalid_rule_does_not_disable_the_others() {
     let (cluster, daemon) = &start().await;
@@ -160,7 +160,7 @@ async fn an_invalid_rule_does_not_disable_the_others() {
     assert!(!requests::log(cluster, 0).contains("web team"));
 }
 
-/// As in a container: the daemon passes callers on from loopback, and knows them by their ports.
+/// As in a container: the daemon proxies callers from loopback, and identifies them by source port.
 #[tokio::test]
 async fn a_userspace_daemon_identifies_callers_by_port() {
     let (cluster, daemon) = &start().await;
@@ -196,12 +196,12 @@ async fn an_identity_is_cached_for_ten_seconds() {
     says(cluster, &alice, "get", json!({"Name": "dev/a"}), 200).await;
     let cached = Instant::now();
     let asked_before = daemon.asked().len();
-    // Withdrawn: on the open connection it holds within ten seconds.
+    // A revoked capability stops working on an open connection within ten seconds.
     daemon.names(bob(), &[]);
     says(cluster, &alice, "get", json!({"Name": "dev/a"}), 200).await;
     assert_eq!(daemon.asked().len(), asked_before, "the answer was believed");
     eventually("the withdrawal holds", PATIENCE, async || {
-        // The time at which the request is sent counts, so a slow response cannot fail the test.
+        // Use the time at which the request is sent, so that a slow response cannot fail the test.
         let sent_after = cached.elapsed();
         match status_of(cluster, &alice, "get", json!({"Name": "dev/a"})).await {
             403 => Ok(()),
@@ -219,7 +219,7 @@ async fn an_identity_is_cached_for_ten_seconds() {
     );
 }
 
-/// Each of these hears 403, is logged with the reason, is counted, and writes nothing into the log.
+/// Each such caller gets 403, is logged with the reason and counted in a metric, and causes no Raft entry.
 #[tokio::test]
 async fn unidentified_callers_are_denied_logged_and_counted() {
     let (cluster, daemon) = start().await;
@@ -240,7 +240,7 @@ async fn unidentified_callers_are_denied_logged_and_counted() {
     says(cluster, &control, "list", json!({}), 403).await;
     requests::logs(cluster, 0, "the Tailscale daemon's answer cannot be used").await;
 
-    // What the daemon says of itself may be ten seconds old.
+    // The daemon's status may be cached for ten seconds.
     daemon.names(
         alice(),
         &[(CAPABILITY, json!([{"action": ["get"], "secret": ["*"]}]))],
@@ -268,7 +268,7 @@ async fn unidentified_callers_are_denied_logged_and_counted() {
         })
         .await;
         assert!(text.contains("could not be identified"), "{text}");
-        // The caller is not told how the node looks at its network.
+        // The error does not reveal how the node identifies callers.
         assert!(!text.to_lowercase().contains("tailscale"), "{text}");
     }
 
@@ -298,7 +298,7 @@ async fn unidentified_callers_are_denied_logged_and_counted() {
     );
 }
 
-/// A cluster of one node that listens on all addresses of both families.
+/// Starts a one-node cluster that listens on all IPv4 and IPv6 addresses.
 async fn node_with(daemon: &Daemon) -> TestCluster {
     let mut cluster = TestCluster::builder()
         .nodes(1)
@@ -325,7 +325,7 @@ async fn node_with(daemon: &Daemon) -> TestCluster {
     cluster
 }
 
-/// Action, outcome and principal of every record, oldest first.
+/// The action, outcome and principal of every audit entry, oldest first.
 async fn audit_records(cluster: &TestCluster) -> Vec<String> {
     requests::audit(cluster)
         .await
@@ -334,7 +334,7 @@ async fn audit_records(cluster: &TestCluster) -> Vec<String> {
         .collect()
 }
 
-/// A caller without a certificate, on a connection of its own.
+/// A client without a certificate, on a new connection.
 fn caller(cluster: &TestCluster) -> reqwest::Client {
     cluster.http(None)
 }
@@ -372,7 +372,7 @@ fn running(addresses: &[&str], has_network_device: bool) -> Value {
     json!({"BackendState": "Running", "TUN": has_network_device, "TailscaleIPs": addresses})
 }
 
-/// A daemon that answers what it was told to.
+/// A mock tailscaled with scripted responses.
 struct Daemon {
     folder: tempfile::TempDir,
     script: Arc<Mutex<Script>>,
@@ -406,7 +406,7 @@ impl Daemon {
         socket_in(self.folder.path())
     }
 
-    /// Whoever is asked about is this one, with these capabilities.
+    /// Makes the daemon identify every caller as `who`, with these capabilities.
     fn names(&self, mut who: Value, capabilities: &[(&str, Value)]) {
         let capabilities: serde_json::Map<String, Value> = capabilities
             .iter()

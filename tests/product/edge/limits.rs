@@ -1,5 +1,5 @@
-//! Limits at the listener, on real nodes with small ones: each refusal names its limit, a slow or
-//! greedy client costs nobody else anything, and what was accepted is finished at a graceful stop.
+//! The listener's limits, on real nodes with small values. Each error names its limit, a slow or greedy
+//! client does not affect others, and a graceful stop finishes the accepted requests.
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use conclave_client::Settings;
@@ -79,7 +79,7 @@ const IN_FLIGHT_PER_PRINCIPAL: usize = 2;
 const PER_SECOND: usize = 5;
 const CONNECTIONS: usize = 6;
 
-/// Starts a node with small limits per principal and on all connections. It has no secret.
+/// Starts a node with small limits per principal and on total connections. It has no secret.
 async fn start_with_principals() -> TestCluster {
     TestCluster::builder()
         .nodes(1)
@@ -94,7 +94,7 @@ async fn start_with_principals() -> TestCluster {
         )
         .setting("limits.requests_per_s_per_principal", &PER_SECOND.to_string())
         .setting("limits.connections", &CONNECTIONS.to_string())
-        // What is begun here may take its time on a busy machine.
+        // Keep half-sent requests from timing out on a busy host.
         .setting("limits.body_timeout_ms", "120000")
         .setting("limits.header_timeout_ms", "120000")
         .start()
@@ -132,7 +132,7 @@ async fn requests_in_flight_per_principal_are_limited() {
         }
     })
     .await;
-    // One less, and there is room again.
+    // Finishing one request frees a slot.
     let mut first = busy.remove(0);
     first.write("me\":\"size\"}").await;
     assert!(first.until("\r\n\r\n").await.starts_with("HTTP/1.1 404 "));
@@ -153,7 +153,7 @@ async fn requests_per_second_per_principal_are_limited() {
     let quick = Setec::principal(cluster, "uri:quick");
     let mut refused: Option<Answer> = None;
     for _ in 0..40 * PER_SECOND {
-        // What is malformed counts as well, and is answered soon.
+        // Malformed requests count too, and they are fast.
         let answer = quick.call("get", "{").await;
         if answer.status != 400 {
             refused = Some(answer);
@@ -179,12 +179,12 @@ async fn requests_per_second_per_principal_are_limited() {
 #[tokio::test]
 async fn a_connection_over_the_limit_waits() {
     let cluster = &start_with_principals().await;
-    // Those of before are closed in their own time.
+    // Earlier connections may take a moment to close.
     let mut open = Vec::new();
     for source in 0..CONNECTIONS {
         open.push(Raw::open(cluster, 40 + source as u8).await.expect("a connection"));
     }
-    // One more, from wherever, has to wait until another one ends.
+    // A further connection, from any source, waits until another one closes.
     let mut waiting = Box::pin(Raw::open(cluster, 50));
     assert!(timeout(Duration::from_secs(1), &mut waiting).await.is_err());
     drop(open.pop());
@@ -204,7 +204,7 @@ async fn oversized_values_bodies_and_headers_are_rejected() {
     assert_eq!(status, 400);
     assert!(text.contains(&VALUE_BYTES.to_string()), "{text}");
 
-    // A body that says how long it is, and one that does not.
+    // A body with a Content-Length, and one without.
     let too_long = http
         .post(format!("{}/api/list", cluster.api(0)))
         .header("content-type", "application/json")
@@ -256,7 +256,7 @@ async fn http_1_and_2_are_served() {
         (Version::HTTP_2, 200)
     );
     let mut raw = Raw::open(cluster, 21).await.expect("a connection");
-    // Twice on one connection.
+    // Two requests on one connection.
     for end in ["keep-alive", "close"] {
         raw.write(format!(
             "{}content-length: 2\r\nconnection: {end}\r\n\r\n{{}}",
@@ -276,7 +276,7 @@ async fn connections_per_source_are_limited() {
         open.push(Raw::open(cluster, 22).await.expect("a connection"));
     }
     assert!(Raw::open(cluster, 22).await.is_err(), "one more than its share");
-    // Other sources are unhurt, and a place becomes free when one goes.
+    // Other sources are unaffected, and closing a connection frees a slot.
     assert!(Raw::open(cluster, 23).await.is_ok());
     assert!(cluster.client().list().await.is_ok());
     drop(open.pop());
@@ -289,7 +289,7 @@ async fn connections_per_source_are_limited() {
     .await;
 }
 
-/// Silent before the handshake, within the headers, within the body.
+/// Clients that stall before the handshake, in the headers and in the body.
 #[tokio::test]
 async fn slow_clients_time_out() {
     let cluster = &start().await;
@@ -320,7 +320,7 @@ async fn slow_clients_time_out() {
     assert!(cluster.client().list().await.is_ok());
 }
 
-/// Whoever has a certificate and no grant may begin little, whatever he begins.
+/// A caller with a certificate but no grant gets only a small share of the requests in flight.
 #[tokio::test]
 async fn callers_without_grants_take_no_capacity_from_others() {
     let cluster = &start_with_principals().await;
@@ -330,7 +330,7 @@ async fn callers_without_grants_take_no_capacity_from_others() {
     let answer = more.on(answer, "too many requests").await;
     assert!(answer.starts_with("HTTP/1.1 503 "), "{answer}");
     assert!(answer.to_lowercase().contains("retry-after: 1"), "{answer}");
-    // The node has as much room for others as ever.
+    // Other callers still have the full capacity.
     let mut others = Vec::new();
     for (principal, count) in [("uri:slow", 2), ("uri:quick", 1)] {
         for _ in 0..count {
@@ -339,7 +339,7 @@ async fn callers_without_grants_take_no_capacity_from_others() {
     }
     assert_eq!(others.len(), IN_FLIGHT);
     drop(others);
-    // The one that it has is refused in the end, and recorded with the name.
+    // Its one admitted request is eventually denied, and audited with the secret's name.
     first.write("me\":\"size\"}").await;
     let answer = first.until("denied").await;
     assert!(answer.starts_with("HTTP/1.1 403 "), "{answer}");
@@ -371,11 +371,11 @@ async fn requests_in_flight_are_limited() {
     let (status, text) = requests::answer(Ok(refused)).await;
     assert_eq!(status, 503);
     assert!(text.contains("too many requests"), "{text}");
-    // A load balancer hears that the node lives.
+    // Health checks still succeed.
     let health = format!("{}/conclave/v1/health", cluster.api(0));
     let (status, text) = requests::answer(cluster.http(None).get(&health).send().await).await;
     assert_eq!(status, 200, "{text}");
-    // Each of those goes on, and makes room.
+    // Each pending request completes and frees its slot.
     for raw in &mut busy {
         raw.write("me\":\"size\"}").await;
         let answer = raw.until("}").await;
@@ -391,7 +391,7 @@ async fn requests_in_flight_are_limited() {
     .await;
 }
 
-/// Here not even one is kept; how many are otherwise is shown beside the code.
+/// Here a single response exceeds the limit. Unit tests cover the limit on several responses.
 #[tokio::test]
 async fn a_response_over_the_limit_is_not_to_be_retried() {
     let cluster = &start().await;
@@ -407,7 +407,7 @@ async fn a_response_over_the_limit_is_not_to_be_retried() {
         let put = requests::setec(&http, cluster, 0, "put", json!({"Name": name, "Value": "eA=="})).await;
         assert_eq!(put.expect("an answer").status(), 200);
     }
-    // It will never fit: nobody is to try again.
+    // The response can never fit, so it has no Retry-After.
     let refused = listed().await;
     assert!(!refused.headers().contains_key("retry-after"), "{refused:?}");
     let (status, text) = requests::answer(Ok(refused)).await;
@@ -421,7 +421,7 @@ async fn a_stop_finishes_the_accepted_requests() {
     let administrator = cluster.administrator();
     let mut accepted = accepted_in_part(cluster, &administrator, 26, "{\"Na").await;
     cluster.signal(0, Signal::TERM);
-    // It takes nothing new any more, …
+    // The node stops accepting connections.
     eventually("the listener is closed", PATIENCE, async || {
         match Raw::open(cluster, 27).await {
             Ok(_) => Err("it still accepts".to_owned()),
@@ -429,14 +429,14 @@ async fn a_stop_finishes_the_accepted_requests() {
         }
     })
     .await;
-    // … and answers what it has.
+    // It still responds to the accepted request.
     accepted.write("me\":\"size\"}").await;
     let answer = accepted.rest().await;
     assert!(answer.starts_with("HTTP/1.1 200 "), "{answer}");
     assert!(cluster.wait_for_end(0).await.success());
 }
 
-/// The head of a call of setec's API, without the headers of its body.
+/// The start of a setec request, without the headers that describe its body.
 fn head(method: &str) -> String {
     format!(
         "POST /api/{method} HTTP/1.1\r\nhost: 127.0.0.1\r\ncontent-type: application/json\r\n\
@@ -444,8 +444,8 @@ fn head(method: &str) -> String {
     )
 }
 
-/// The head of a call of `get` for the secret `size`, and the head of the answer: 100 when the node
-/// begins to read the body, and not before.
+/// Sends the headers of a `get` for the secret `size`, and returns the response's head. That is 100 Continue
+/// only once the node starts to read the body.
 async fn begun(cluster: &TestCluster, identity: &Identity, source: u8) -> (Raw, String) {
     let length = "{\"Name\":\"size\"}".len();
     let mut raw = Raw::open_as(cluster, identity, source)
@@ -460,8 +460,7 @@ async fn begun(cluster: &TestCluster, identity: &Identity, source: u8) -> (Raw, 
     (raw, answer)
 }
 
-/// A call of `get` for the secret `size` that the node has begun to read, of which this much of the
-/// body is sent.
+/// Starts a `get` for the secret `size`, waits until the node reads the body, and sends this part of it.
 async fn accepted_in_part(cluster: &TestCluster, identity: &Identity, source: u8, sent: &str) -> Raw {
     let (mut raw, answer) = begun(cluster, identity, source).await;
     assert!(answer.starts_with("HTTP/1.1 100 "), "{answer}");
@@ -469,11 +468,11 @@ async fn accepted_in_part(cluster: &TestCluster, identity: &Identity, source: u8
     raw
 }
 
-/// A connection by HTTP/1.1 from 127.0.0.`source`.
+/// An HTTP/1.1 connection from 127.0.0.`source`.
 struct Raw(TlsStream<TcpStream>);
 
 impl Raw {
-    /// With the administrator's certificate.
+    /// Connects with the administrator's certificate.
     async fn open(cluster: &TestCluster, source: u8) -> io::Result<Self> {
         Self::open_as(cluster, &cluster.administrator(), source).await
     }
@@ -503,12 +502,12 @@ impl Raw {
         self.0.flush().await.expect("the node reads");
     }
 
-    /// What comes, up to these characters.
+    /// Reads until `end` is received.
     async fn until(&mut self, end: &str) -> String {
         self.on(String::new(), end).await
     }
 
-    /// What came, and what comes after it, up to these characters.
+    /// Appends received data to `text` until it contains `end`.
     async fn on(&mut self, mut text: String, end: &str) -> String {
         while !text.contains(end) {
             let mut bytes = vec![0; 4_096];
@@ -523,10 +522,10 @@ impl Raw {
         text
     }
 
-    /// What comes until the node closes the connection.
+    /// Reads until the node closes the connection.
     async fn rest(&mut self) -> String {
         let mut bytes = Vec::new();
-        // It may close without TLS's farewell.
+        // The node may close without a TLS close_notify.
         let _ = timeout(PATIENCE, self.0.read_to_end(&mut bytes))
             .await
             .expect("an end in time");

@@ -1,8 +1,8 @@
-//! Load balancers and orchestrators find out how a node stands by their plainest check, whoever they take it for.
+//! The default health checks of load balancers and orchestrators work, whichever Host they send.
 
 use conclave_testkit::{PATIENCE, TestCluster, eventually, raw};
 
-/// Each as its documentation or source has it, with nothing configured but the path.
+/// Each product's request, from its documentation or source, with only the path configured.
 const CHECKS: [(&str, &str); 11] = [
     ("HAProxy, `option httpchk`", "OPTIONS / HTTP/1.0\r\n\r\n"),
     ("HAProxy, with a path", "GET /conclave/v1/health HTTP/1.0\r\n\r\n"),
@@ -54,14 +54,14 @@ async fn every_load_balancers_plain_check_is_answered() {
     for node in [leader, (leader + 1) % cluster.len()] {
         for (who, check) in CHECKS {
             let answer = raw::send(&cluster, node, check).await;
-            // Who asks for no path takes 200 alone for healthy.
+            // Checks without a path treat only 200 as healthy.
             let has_path = check.contains("/conclave/v1/health");
             let status = if has_path && node != leader { "202" } else { "200" };
             assert_eq!(answer.split(' ').nth(1), Some(status), "{who}: {answer}");
             let (_, body) = answer.split_once("\r\n\r\n").expect("a whole answer");
             assert_eq!(body.is_empty(), check.starts_with("HEAD"), "{who}: {answer}");
         }
-        // Whatever tells more is for who knows its name.
+        // All other routes require a valid Host.
         for path in [
             "/conclave/v1/status",
             "/api/list",
@@ -77,7 +77,7 @@ async fn every_load_balancers_plain_check_is_answered() {
         }
     }
 
-    // One that is left alone serves nobody, whatever is said of standbys.
+    // A node without a quorum is unhealthy, even if the check accepts standbys.
     for node in [(leader + 1) % cluster.len(), (leader + 2) % cluster.len()] {
         cluster.kill(node).await;
     }

@@ -1,6 +1,5 @@
-//! The members, by the command, against real processes: a node is added and promoted while writes go
-//! on, leadership is handed to it, a wiped one is replaced, one is removed, all are verified; and a
-//! removal that would lose the quorum is refused.
+//! Membership changes with the CLI, under write load: add, promote, transfer leadership, replace a wiped
+//! node, remove and verify. A removal that would lose the quorum is rejected.
 
 use conclave_client::Client;
 use conclave_proto::messages::HealthState;
@@ -28,14 +27,14 @@ async fn members_come_go_and_are_replaced() {
     let stop = Arc::new(AtomicBool::new(false));
     let load = tokio::spawn(keep_writing(cluster.client(), stop.clone()));
 
-    // A table for people, JSON for programs.
+    // The list as a table and as JSON.
     let table = text(&done(run(&cluster, &["cluster", "list"]).await));
     assert!(table.starts_with("ID"), "{table}");
     assert_eq!(table.matches("node-").count(), 3, "{table}");
     assert_eq!(table.matches("leader").count(), 1, "{table}");
     wait_for_voters(&cluster, &["node-1", "node-2", "node-3"]).await;
 
-    // The fourth one waits; an operator lets it in, and it catches up before it votes.
+    // The fourth node waits until an operator adds it, and catches up as a learner.
     cluster.spawn(3);
     let added = json_of(done(run(&cluster, &["cluster", "add", "node-4", "--json"]).await));
     assert_eq!(added, json!({"id": 4}));
@@ -43,7 +42,7 @@ async fn members_come_go_and_are_replaced() {
     assert_eq!(again.status.code(), Some(5), "{again:?}");
     assert!(complaint(&again).contains("is a member already"), "{again:?}");
     wait_for_voters(&cluster, &["node-1", "node-2", "node-3"]).await;
-    // It serves, and whoever would stop the next node is told to wait.
+    // The learner serves requests, but the `voter=true` check makes a rolling restart wait.
     wait_for_health(&cluster, 3, "", &["203"]).await;
     wait_for_health(&cluster, 3, "?voter=true", &["425"]).await;
     done(run(&cluster, &["cluster", "promote", "node-4"]).await);
@@ -52,7 +51,7 @@ async fn members_come_go_and_are_replaced() {
     cluster.wait_until_serving().await;
     assert!(cluster.client_of(3).put("by/the-fourth", b"value").await.is_ok());
 
-    // It leads, then hands over to whoever is furthest.
+    // Transfer leadership to it, and then to the most up-to-date node.
     let transferred = json_of(done(
         run(&cluster, &["cluster", "transfer", "node-4", "--json"]).await,
     ));
@@ -61,7 +60,7 @@ async fn members_come_go_and_are_replaced() {
     done(run(&cluster, &["cluster", "transfer"]).await);
     cluster.wait_until_another_leads(3).await;
 
-    // A wiped disk is another member; `rejoin = "manual"` makes it wait.
+    // A wiped node is a new member, and `rejoin = "manual"` makes it wait for the operator.
     let wiped = 1;
     cluster.kill(wiped).await;
     fs::remove_dir_all(&cluster.node(wiped).data_dir).expect("the disk is wiped");
@@ -87,7 +86,7 @@ async fn members_come_go_and_are_replaced() {
     .await;
     wait_for_voters(&cluster, &["node-1", "node-2", "node-3", "node-4"]).await;
 
-    // The fourth goes again, also if it is asked itself; it takes part in nothing any more.
+    // Remove the fourth node, which works even if it gets the request itself. It then stops participating.
     let refused = run(&cluster, &["cluster", "remove", "node-4"]).await;
     assert_eq!(refused.status.code(), Some(2), "nobody can be asked: {refused:?}");
     done(run(&cluster, &["cluster", "remove", "node-4", "--yes"]).await);
@@ -120,10 +119,10 @@ async fn members_come_go_and_are_replaced() {
     .await;
     cluster.kill(3).await;
 
-    // Nothing that was acknowledged meanwhile is missing, and all hold the same.
+    // No acknowledged write was lost, and the replicas agree.
     stop.store(true, Ordering::Relaxed);
     let written = load.await.expect("the load ends");
-    // How many is a matter of the machine; what matters is below.
+    // The number of writes depends on the host. The checks below are what matters.
     assert!(written > 0, "no write went on");
     for node in 0..3 {
         eventually("the node has everything", PATIENCE, async || {
@@ -150,7 +149,7 @@ async fn members_come_go_and_are_replaced() {
     assert_eq!(verified["agreed"], true, "{verified}");
     assert_eq!(verified["nodes"].as_array().map(Vec::len), Some(3), "{verified}");
 
-    // With one of three down, the removal of another would lose the quorum.
+    // With one of three nodes down, removing another would lose the quorum.
     cluster.kill(2).await;
     let healthy = if cluster.leader().await == 0 {
         "node-2"
@@ -177,12 +176,12 @@ async fn members_come_go_and_are_replaced() {
     );
     wait_for_voters(&cluster, &["node-1", "node-2", "node-3"]).await;
     assert!(cluster.client().put("after/the-refusal", b"value").await.is_ok());
-    // The one that is down may go: what remains has its quorum.
+    // The node that is down can be removed, because the rest keep a quorum.
     done(run(&cluster, &["cluster", "remove", "node-3", "--yes"]).await);
     wait_for_voters(&cluster, &["node-1", "node-2"]).await;
     assert!(cluster.client().put("after/the-removal", b"value").await.is_ok());
 
-    // Without a majority nobody knows that there is no such member.
+    // Without a quorum, a node cannot confirm that a member does not exist.
     cluster.kill(1).await;
     let unknown = ["cluster", "remove", "node-9", "--yes", "--wait-s", "1"];
     let unsure = run(&cluster, &unknown).await;
@@ -211,7 +210,7 @@ async fn vaults_api_promotes_a_member_and_demotes_none() {
     wait_for_voters(&cluster, &["node-1", "node-2", "node-3", "node-4"]).await;
 }
 
-/// Three nodes form the cluster and know nothing of the fourth, which does not run yet.
+/// Starts a three-node cluster whose configuration omits a fourth node, which is not running yet.
 async fn three_and_one_to_come() -> TestCluster {
     let mut cluster = TestCluster::builder()
         .nodes(4)
@@ -237,7 +236,7 @@ async fn three_and_one_to_come() -> TestCluster {
     cluster
 }
 
-/// Writes new secrets until told to stop; returns how many.
+/// Writes new secrets until stopped, and returns their number.
 async fn keep_writing(client: Client, stop: Arc<AtomicBool>) -> usize {
     let mut written = 0;
     while !stop.load(Ordering::Relaxed) {
@@ -249,7 +248,7 @@ async fn keep_writing(client: Client, stop: Arc<AtomicBool>) -> usize {
     written
 }
 
-/// Runs the command without holding up the test's own tasks.
+/// Runs the CLI without blocking the test's other tasks.
 async fn run(cluster: &TestCluster, arguments: &[&str]) -> Output {
     let mut command = tokio::process::Command::from(cluster.command());
     command.args(arguments).stdin(std::process::Stdio::null());
@@ -281,7 +280,7 @@ async fn members(cluster: &TestCluster) -> Vec<Value> {
     list["members"].as_array().expect("members").clone()
 }
 
-/// Whoever is asked may be a moment behind.
+/// Polls a node's health, which may lag briefly, until it has one of these statuses.
 async fn wait_for_health(cluster: &TestCluster, node: usize, query: &str, wanted: &[&str]) {
     eventually("its health says so", PATIENCE, async || {
         let request = format!("GET /conclave/v1/health{query} HTTP/1.0\r\n\r\n");

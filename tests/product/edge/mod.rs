@@ -1,4 +1,5 @@
-//! What the edge promises, on real processes over real TLS: one file a promise.
+//! The API layer on real processes over TLS: authentication, limits, reloads, startup, logging and the
+//! interactive CLI.
 
 mod command_line;
 mod files;

@@ -1,5 +1,5 @@
-//! On SIGHUP running nodes take up new certificates and new CAs, of the API, of clients and of nodes;
-//! what proves itself by the old ones is cut off, although it was connected before.
+//! Certificate and CA rotation with SIGHUP, for the API, clients and nodes. Existing connections that
+//! authenticated with a removed CA are closed.
 
 use conclave_client::{Client, Settings};
 use conclave_pki::{Authority, AuthorityKind, ClientName, Issued, NodeName, Validity};
@@ -12,7 +12,7 @@ use std::{
     time::Duration,
 };
 
-/// A client that is refused tries so long.
+/// The timeout of a client that is expected to be rejected.
 const BRIEFLY: Duration = Duration::from_secs(1);
 
 #[tokio::test]
@@ -30,7 +30,7 @@ async fn running_nodes_take_up_new_authorities_and_withdraw_the_old() {
         })
         .expect("the client's files are there")
     };
-    // Connected by the old certificate of the API, and by the client's.
+    // Open connections that use the old API certificate and the old client certificate.
     let mut held: Vec<Client> = (0..2)
         .map(|node| client(node, &old_authority, &old_client))
         .collect();
@@ -41,11 +41,11 @@ async fn running_nodes_take_up_new_authorities_and_withdraw_the_old() {
     let (first, second, third) = (new(0), new(1), new(2));
     let third_by_old_client = client(2, &renewed.authority, &old_client);
 
-    // Both authorities of nodes are trusted.
+    // Trust both node CAs.
     fs::write(cluster.layout().authority(), renewed.both()).expect("the node CAs");
     reload(&mut cluster, &[0, 1, 2], 1).await;
 
-    // All get new certificates for the API, two of them also as nodes.
+    // All nodes get new API certificates, and two also get new node certificates.
     for node in 0..3 {
         renewed.give_api_certificate(&cluster, node);
     }
@@ -60,7 +60,7 @@ async fn running_nodes_take_up_new_authorities_and_withdraw_the_old() {
         );
     }
 
-    // The old authorities, of nodes and of clients, are withdrawn where new certificates are.
+    // Remove the old node and client CAs on the nodes that have new certificates.
     fs::write(cluster.layout().authority(), renewed.nodes.certificate_pem()).expect("the node CA");
     let clients = cluster.layout().client_authority().0;
     fs::write(clients, renewed.clients.certificate_pem()).expect("the client CA");
@@ -78,7 +78,7 @@ async fn running_nodes_take_up_new_authorities_and_withdraw_the_old() {
         assert!(refused.is_err(), "an old connection still serves: {refused:?}");
     }
 
-    // The third proves itself by the old authority: nobody hears it, and it hears nobody.
+    // The third node still has a certificate from the old CA, so it is isolated.
     let written = status(&first).await.expect("a status").applied_index;
     let alone = eventually("the third is cut off", PATIENCE, async || {
         let status = status(&third_by_old_client).await?;
@@ -108,7 +108,7 @@ async fn status(client: &Client) -> Result<Status, String> {
     client.status().await.map_err(|error| error.to_string())
 }
 
-/// SIGHUP, and waits until each of these nodes has reloaded so often, without an error.
+/// Sends SIGHUP, and waits until each of these nodes has reloaded `times` times in total without an error.
 async fn reload(cluster: &mut TestCluster, nodes: &[usize], times: u32) {
     for node in nodes {
         cluster.signal(*node, Signal::HUP);
@@ -132,14 +132,14 @@ async fn reload(cluster: &mut TestCluster, nodes: &[usize], times: u32) {
     }
 }
 
-/// New authorities, and what they issue.
+/// The new CAs and their certificates.
 struct Renewed {
     nodes: Authority,
     clients: Authority,
-    /// The new node CA, and a copy of the old, as clients trust them.
+    /// The files with which clients trust the new and the old node CA.
     authority: PathBuf,
     old_authority: PathBuf,
-    /// The administrator, of the new client CA.
+    /// The administrator's certificate from the new client CA.
     client: Identity,
 }
 
@@ -169,7 +169,7 @@ impl Renewed {
         }
     }
 
-    /// The node CAs, old and new.
+    /// A bundle of the old and the new node CA.
     fn both(&self) -> String {
         let old = fs::read_to_string(&self.old_authority).expect("the old CA");
         old + self.nodes.certificate_pem()

@@ -1,5 +1,5 @@
-//! Nodes that have just started and have their seal key: they wait for the others, and so do those who ask them. What
-//! is missing is told apart: other nodes, a place in the cluster, or the key.
+//! Node startup. A node that has its seal key holds requests until it has caught up. Its status says what it
+//! waits for: other nodes, membership or the key.
 
 use conclave_client::ClientError;
 use conclave_proto::messages::{HealthState, Rekey, SealStatus, Status};
@@ -8,8 +8,8 @@ use rustix::process::Signal;
 use serde_json::{Value, json};
 use std::{fs, time::Duration};
 
-/// setec's client knows one address and does not ask again: the first answer counts. The state of a young cluster was
-/// never written out, so that a killed node has the keyring in its log only.
+/// setec's client uses one address and does not retry, so the first response must succeed. A new cluster has
+/// not flushed its database yet, so a killed node has the keyring only in its Raft log.
 #[tokio::test]
 async fn after_a_crash_the_first_answer_of_a_young_cluster_is_the_value() {
     let mut cluster = with_a_secret().await;
@@ -34,7 +34,8 @@ async fn after_a_crash_the_first_answer_of_a_young_cluster_is_the_value() {
     );
 }
 
-/// Its state still says that the old key is needed, which counts for nothing before it has caught up.
+/// The node's stored keyring still needs the old key, but it must catch up before it concludes that its key
+/// is wrong.
 #[tokio::test]
 async fn a_node_that_was_down_while_the_seal_key_was_replaced_is_not_sealed_for_it() {
     let mut cluster = with_a_secret().await;
@@ -52,7 +53,8 @@ async fn a_node_that_was_down_while_the_seal_key_was_replaced_is_not_sealed_for_
     answers_at_once(&cluster, down).await;
 }
 
-/// Three nodes whose callers may have to wait for an election, which takes long on a busy machine.
+/// Starts three nodes with a secret. The request timeout is long, because requests may wait for an election
+/// on a busy host.
 async fn with_a_secret() -> TestCluster {
     let cluster = TestCluster::builder()
         .nodes(3)
@@ -63,7 +65,7 @@ async fn with_a_secret() -> TestCluster {
     cluster
 }
 
-/// As soon as the node listens, each method does what it should.
+/// Checks that every method works as soon as the node accepts connections.
 async fn answers_at_once(cluster: &TestCluster, node: usize) {
     let http = cluster.http(Some(&cluster.administrator()));
     let get = json!({"Name": "app/password"});
@@ -84,7 +86,7 @@ async fn answers_at_once(cluster: &TestCluster, node: usize) {
     }
 }
 
-/// Only the first of three nodes runs, with its key and then without.
+/// Only the first of three nodes runs, first with its seal key and then without.
 #[tokio::test]
 async fn a_first_node_misses_the_others_and_not_its_key() {
     let mut cluster = TestCluster::builder().nodes(3).start_only(&[0]).launch();
@@ -93,7 +95,7 @@ async fn a_first_node_misses_the_others_and_not_its_key() {
         waits_for.contains("node-2") && waits_for.contains("node-3")
     };
     let (status, seal) = told(&cluster, HealthState::NoQuorum, misses_others).await;
-    // Programs wait for `sealed` to end before they begin.
+    // `sealed` stays true, because scripts wait for it to become false before they send requests.
     assert!(status.sealed && status.sealed_reason.is_none(), "{status:?}");
     assert_eq!((seal.sealed, seal.reason), (true, None));
     assert_eq!(seal.waits_for, status.waits_for);
@@ -106,7 +108,7 @@ async fn a_first_node_misses_the_others_and_not_its_key() {
         assert_eq!(standing, Some("waits"), "{said}");
     }
     assert_eq!(requests::metric(&cluster, 0, "conclave_sealed").await, 0.0);
-    // Whoever asks is told the same.
+    // Client requests get the same explanation.
     match cluster
         .client_of(0)
         .with_timeout(Duration::from_secs(1))
@@ -134,7 +136,8 @@ async fn a_first_node_misses_the_others_and_not_its_key() {
     assert_eq!(requests::metric(&cluster, 0, "conclave_sealed").await, 1.0);
 }
 
-/// By itself a name joins once in ten minutes: after the second loss only an operator helps, and the node says so.
+/// A node rejoins automatically at most once in ten minutes. After a second disk loss it needs an operator,
+/// and says so.
 #[tokio::test]
 async fn a_disk_that_was_lost_twice_waits_for_the_operator_and_is_not_sealed() {
     let mut cluster = TestCluster::builder().nodes(3).start().await;
@@ -187,7 +190,7 @@ async fn serves_as(cluster: &TestCluster, node: usize, expected: impl Fn(HealthS
     .await;
 }
 
-/// Waits until the first node's health and status are as expected, and answers how it shows itself then.
+/// Waits until the first node's health and status are as expected, and returns what it reports.
 async fn told(
     cluster: &TestCluster,
     expected: HealthState,

@@ -1,5 +1,5 @@
-//! Whoever reads a node's standard error may stall: a journal, a container's log driver. The node serves and
-//! stops all the same, and says what was lost once somebody reads again.
+//! A stalled reader of a node's standard error, such as journald or a container's log driver. The node still
+//! serves and stops, and reports the dropped lines once reading resumes.
 
 use conclave_testkit::{PATIENCE, PROGRAM, TestCluster, eventually, requests::metric};
 use rustix::process::{Pid, Signal, kill_process};
@@ -16,7 +16,7 @@ const DROPPED: &str = "conclave_log_dropped_lines_total";
 async fn a_node_serves_and_stops_while_nobody_reads_its_log() {
     let cluster = TestCluster::builder()
         .nodes(1)
-        // So that more is soon logged than any buffer takes.
+        // Log enough to fill every buffer quickly.
         .setting("log.level", "trace")
         .start_only(&[])
         .launch();

@@ -1,4 +1,4 @@
-//! The CLI reports what happened.
+//! The CLI's output describes what actually happened.
 
 use conclave_dev::{PortChoice, Ports};
 use conclave_testkit::{PATIENCE, TestCluster, eventually};

@@ -1,4 +1,4 @@
-//! A join is answered from confirmed state, whichever node it reaches.
+//! Device joins are decided on confirmed state, whichever node receives them.
 
 use conclave_testkit::{
     PATIENCE, TestCluster, eventually,
@@ -25,7 +25,7 @@ async fn join_while_behind(
         }
     });
     let healing = async {
-        // Round trips to the same node, which the join overtakes.
+        // A few round trips to the same node give the join time to arrive.
         for _ in 0..3 {
             drop(cluster.client_of(node).health().await);
         }
@@ -50,7 +50,7 @@ async fn a_node_that_is_behind_reports_no_conflict() {
     let repeated = join_while_behind(&cluster, (&tailnet, follower), secret(&key), &second).await;
     assert_eq!(repeated.expect(200).json()["certificate"], joined["certificate"]);
 
-    // With a deleted key, a name that is taken is no conflict either.
+    // With a deleted key, a name that is taken is not reported as a conflict either.
     cluster.network().cut_off(&[follower]);
     at_leader
         .delete(&format!("tailnet/-/keys/{}", id(&key)))

@@ -59,7 +59,7 @@ async fn a_scaleway_key_needs_its_permissions_in_its_own_mounts() {
         assert_eq!(read_status(&cluster, &key, "fr-par").await, 200, "{principal}");
     }
 
-    // A region that is mounted later is open only to the key of an administrator.
+    // Only an administrator's key can access a region that is mounted later.
     let of_reader = create_key(&cluster, "uri:reader", &in_default)
         .await
         .expect(200)

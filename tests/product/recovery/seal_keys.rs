@@ -1,4 +1,4 @@
-//! Each backup names the seal key that opens it, and is not restored with a different one.
+//! Each backup names the seal key that decrypts it, and cannot be restored with a different one.
 
 use super::{file, json_of, lose_node, stderr_of, text};
 use conclave_testkit::{TestCluster, vault::Vault};
@@ -76,7 +76,7 @@ async fn a_shamir_seal_is_compared_and_its_unseal_keys_are_verified() {
     assert!(id.starts_with("shared-3-of-5-"), "{id}");
     lose_node(&mut cluster).await;
 
-    // Neither form of seal opens a backup of the other.
+    // Neither type of seal can restore a backup of the other.
     let other = TestCluster::builder().nodes(1).start_only(&[]).launch();
     let other_config = text(&other.node(0).config);
     let error = stderr_of(&other, &["restore", &backup, "--config", &other_config], 5);

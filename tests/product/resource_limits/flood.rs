@@ -1,4 +1,4 @@
-//! Requests without a credential cannot make a leader lose its office.
+//! A flood of unauthenticated requests does not cause a leader election.
 
 use super::unauthenticated_routes::{AUTH_METHODS, ROUTES, wrong_credentials};
 use bytes::Bytes;
@@ -19,7 +19,7 @@ async fn a_flood_of_each_unauthenticated_route_causes_no_election() {
     let cluster = TestCluster::builder()
         .nodes(3)
         .production()
-        // Other tests share the machine, and must not cause an election either.
+        // Other tests share the host, and must not cause an election either.
         .setting("cluster.election_timeout_ms", "1000")
         // One request thread is quickly saturated, however many cores there are.
         .environment("TOKIO_WORKER_THREADS", "1")

@@ -1,9 +1,10 @@
-//! The routes that answer callers without a credential. The benchmark's `flood` part uses this list too.
+//! The routes that callers can use without a credential. The benchmark's `flood` part uses this list too.
 
 /// The auth methods that [`ROUTES`] needs, each mounted under the name of its type.
 pub const AUTH_METHODS: [&str; 5] = ["approle", "cert", "jwt", "kubernetes", "userpass"];
 
-/// Method and path. The last four need a credential, and stand for the work of rejecting a caller who has none.
+/// Method and path. The last four need a credential, and represent the cost of rejecting a caller who has
+/// none.
 pub const ROUTES: [(&str, &str); 26] = [
     ("POST", "/v1/auth/approle/login"),
     ("POST", "/v1/auth/cert/login"),

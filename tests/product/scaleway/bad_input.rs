@@ -1,4 +1,4 @@
-//! Requests that are wrong: each hears which argument, why, and what to change, and nothing is half done.
+//! Invalid Scaleway API requests. Each error names the argument, the reason and the fix, and nothing changes.
 
 use super::document::says;
 use conclave_testkit::{
@@ -184,7 +184,7 @@ async fn bodies(scaleway: &Scaleway, secret: &Value) {
     }
 }
 
-/// The rest of a body never comes.
+/// Sends only part of a request body.
 async fn half_sent(cluster: &TestCluster, scaleway: &Scaleway) {
     let request = scaleway.request("POST", "secrets").build().expect("it is one");
     let key = request.headers()["x-auth-token"].to_str().expect("a text");
@@ -210,7 +210,7 @@ async fn addresses(scaleway: &Scaleway, secret: &Value) {
     }
     let elsewhere = scaleway.in_region("us-east");
     says(&elsewhere.get(&path).await, "region", "unknown", "fr-par");
-    // What lies in one region is not there in another.
+    // A secret in one region does not exist in another.
     scaleway.in_region("nl-ams").get(&path).await.expect(404);
 
     let is_typed = |answer: &Answer, status: u16, name: &str| {
@@ -242,7 +242,7 @@ async fn addresses(scaleway: &Scaleway, secret: &Value) {
             answer.header("allow")
         );
     }
-    // It would be recorded that something was shown.
+    // HEAD is rejected, because it would be audited as a read although no value is sent.
     assert_eq!(send(scaleway.request("HEAD", &path)).await.status, 405);
 
     let metadata = send(scaleway.bare("GET", "/metadata")).await.expect(200);
@@ -280,7 +280,7 @@ async fn callers(scaleway: &Scaleway, secret: &Value) {
             "{key:?}"
         );
     }
-    // A body says nothing of who sends it.
+    // The body plays no part in authentication.
     let request = scaleway
         .bare("POST", &path)
         .header(CONTENT_TYPE, "application/json");
@@ -315,7 +315,7 @@ async fn read_only(cluster: &TestCluster, secret: &Value) {
     }
 }
 
-/// A node without its keys knows nobody, and says so: clients take a 401 for final.
+/// A sealed node cannot authenticate keys. It must not respond with 401, which clients treat as permanent.
 #[tokio::test]
 async fn a_sealed_node_responds_503_to_every_key() {
     let mut cluster = TestCluster::builder().nodes(1).start().await;

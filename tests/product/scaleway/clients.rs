@@ -1,5 +1,5 @@
-//! Scaleway's own SDKs, unmodified: at every node, on without the one that led, and where too few are left. They ask nodes
-//! of this machine only: nothing of the environment can lead them elsewhere.
+//! Scaleway's official SDKs, unmodified: on every node, after a failover, and without a quorum. Their
+//! environment is controlled, so that they can only reach the local nodes.
 
 use conclave_dev::ScalewayAccess;
 use conclave_testkit::{
@@ -44,7 +44,7 @@ async fn unmodified_sdks_work_at_every_node() {
     join_all(sdks.iter().map(|sdk| sdk.check(&busy, 0, &access, "crowded"))).await;
 }
 
-/// External Secrets, whose provider takes minutes to build.
+/// Tests External Secrets, whose provider takes minutes to build.
 #[tokio::test]
 #[ignore = "it builds large programs: make clients"]
 async fn programs_that_use_the_sdks_work() {
@@ -61,7 +61,7 @@ async fn programs_that_use_the_sdks_work() {
         .await;
 }
 
-/// A program in `tests/interop` that tries all that an SDK can.
+/// A program in `tests/interop` that exercises one SDK.
 struct Sdk {
     name: &'static str,
     program: PathBuf,
@@ -69,7 +69,7 @@ struct Sdk {
 }
 
 impl Sdk {
-    /// Those that this machine can run. The others are skipped.
+    /// The SDKs that can run on this host. The others are skipped.
     fn all_here() -> Vec<Self> {
         let mut sdks = Vec::new();
         if let Some(module) = GoModule::find("scaleway-go", "Scaleway's SDK for Go") {
@@ -79,7 +79,7 @@ impl Sdk {
                 script: None,
             });
         }
-        // The interpreter itself: what stands for it in the path may look for its files in the home.
+        // Find the real interpreter, because a shim on PATH may depend on the home directory.
         let found = Command::new("python3")
             .args(["-c", "import scaleway, sys; print(sys.executable)"])
             .output();
@@ -103,8 +103,8 @@ impl Sdk {
         sdks
     }
 
-    /// Runs it at a node, with names of its own for each run. It tries everything, but `alone` and `crowded` only what a
-    /// node says then.
+    /// Runs the program against a node, with unique secret names. The stages `alone` and `crowded` only check
+    /// the node's errors; the others run everything.
     async fn check(&self, cluster: &TestCluster, node: usize, access: &ScalewayAccess, stage: &str) {
         let home = cluster.path().join("home-of-sdks");
         fs::create_dir_all(&home).expect("a folder");

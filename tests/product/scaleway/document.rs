@@ -1,5 +1,5 @@
-//! The document's quickstart, command by command, as they stand there: three fail, and each says what to change. What curl
-//! sends is a form, unless it is told otherwise.
+//! The commands of Scaleway's quickstart, verbatim. Three of them are wrong, and each error says what to
+//! change. curl sends a form content type unless another is given.
 
 use conclave_testkit::{
     TestCluster,
@@ -21,7 +21,7 @@ async fn the_quickstart_works_or_says_what_to_change() {
         send(request.body(body.to_owned())).await
     };
 
-    // Between single quotes a shell puts no variable in its place.
+    // A shell does not expand variables inside single quotes.
     let answer = post(
         "secrets",
         JSON,
@@ -83,7 +83,7 @@ async fn the_quickstart_works_or_says_what_to_change() {
     assert_eq!(data, br#"{"username": "my-username", "password": "my-password"}"#);
 }
 
-/// That a request is refused for one argument, with a help that has these words.
+/// Asserts an error about one argument, whose help message contains `words`.
 #[track_caller]
 pub fn says(answer: &Answer, argument: &str, reason: &str, words: &str) {
     assert_eq!(answer.status, 400, "{}", answer.text());

@@ -1,4 +1,4 @@
-//! Lists: what is in them, in which order, a page at a time.
+//! Lists in the Scaleway API: filters, order and pagination.
 
 use super::document::says;
 use conclave_proto::{Permission, messages::CreateScalewayKey};
@@ -9,7 +9,7 @@ use conclave_testkit::{
 };
 use serde_json::{Value, json};
 
-/// Secrets as they are made, each with what is said of it. Names are sorted without their folders.
+/// The test's secrets in creation order, with their attributes. Sorting by name ignores the folder.
 const MADE: [(&str, &str); 5] = [
     ("/app", "db"),
     ("/web/public", "api"),
@@ -24,7 +24,7 @@ async fn start(nodes: usize) -> (TestCluster, Scaleway, Vec<Value>) {
     let scaleway = Scaleway::full(&cluster).await;
     let setec = Setec::administrator(&cluster);
     let secrets = make(&scaleway).await;
-    // One that another API made, and one whose name is no path.
+    // A secret created through another API, and one whose name is not a valid path.
     setec.put("legacy/key", b"old").await;
     setec.put("odd//name", b"old").await;
 
@@ -48,7 +48,7 @@ async fn make(scaleway: &Scaleway) -> Vec<Value> {
     made
 }
 
-/// What a list says, as paths, and how many there are in all.
+/// The paths in a list response, and its total count.
 async fn listed(scaleway: &Scaleway, query: &str) -> (Vec<String>, u64) {
     let path = format!("secrets?project_id={}&{query}", scaleway.project_id);
     let answer = scaleway.get(&path).await.expect(200).json();
@@ -64,7 +64,7 @@ async fn listed(scaleway: &Scaleway, query: &str) -> (Vec<String>, u64) {
 #[tokio::test]
 async fn every_node_returns_the_same_order_and_pages() {
     let (_cluster, scaleway, secrets) = &start(3).await;
-    // A new version is no change of the secret, and a description is one.
+    // A new version does not count as an update of the secret, but a new description does.
     scaleway.add(id(&secrets[1]), b"x").await;
     let described = json!({ "description": "changed" });
     let path = format!("secrets/{}", id(&secrets[0]));
@@ -105,7 +105,7 @@ async fn every_node_returns_the_same_order_and_pages() {
         reversed.reverse();
         let descending = format!("order_by={order}_desc");
         assert_eq!(listed(scaleway, &descending).await.0, reversed, "{order}");
-        // Together the pages are the whole, and each node has the same ones.
+        // The pages add up to the whole list, and are the same on every node.
         let mut together = Vec::new();
         for page in 1..=4 {
             let (part, total) = listed(scaleway, &format!("{ascending}&page_size=2&page={page}")).await;
@@ -114,7 +114,7 @@ async fn every_node_returns_the_same_order_and_pages() {
         }
         assert_eq!(together, expected, "{order}");
     }
-    // External Secrets checks a store so.
+    // External Secrets validates a SecretStore with this request.
     assert_eq!(
         listed(scaleway, "page=1&page_size=0").await,
         (by_name.map(str::to_owned).into(), 6)
@@ -147,7 +147,7 @@ async fn secrets_are_filtered_by_name_path_tag_and_type() {
         assert_eq!(found, expected, "{query}");
         assert_eq!(total, expected.len() as u64, "{query}");
     }
-    // A list shows of a secret what the secret itself does.
+    // A list item has the same fields as a read of the secret.
     let project = &scaleway.project_id;
     let shown = scaleway.get(&format!("secrets/{}", id(&secrets[1]))).await;
     let found = scaleway
@@ -158,7 +158,7 @@ async fn secrets_are_filtered_by_name_path_tag_and_type() {
         json!({ "secrets": [shown.expect(200).json()], "total_count": 1 })
     );
 
-    // What is deleted is in a list of its own, until it is restored.
+    // A deleted secret is in a separate list until it is restored.
     let path = format!("secrets/{}", id(&secrets[1]));
     scaleway.delete(&path).await.expect(204);
     assert_eq!(listed(scaleway, "name=api").await.0, ["/app/api"]);
@@ -182,7 +182,7 @@ async fn folders_are_browsed() {
         let items = level["items"].as_array().expect("a list").iter();
         let names = items.map(|item| {
             let name = item["name"].as_str().expect("a text");
-            // Precisely one of both is there.
+            // An item is either a folder or a secret.
             match (item.get("folder"), item.get("secret")) {
                 (Some(_), None) => format!("{name}/"),
                 (None, Some(secret)) if secret["id"].is_string() => name.to_owned(),
@@ -232,7 +232,6 @@ async fn tags_and_types_are_listed() {
     );
 }
 
-/// It sees what it may see, and nothing else counts.
 #[tokio::test]
 async fn a_key_for_one_folder_lists_only_that_folder() {
     let (cluster, scaleway, _) = &start(1).await;
@@ -297,7 +296,7 @@ async fn invalid_queries_are_rejected() {
     scaleway.get("secrets/browse").await.expect(200);
 }
 
-/// Operators are told how many secrets this API cannot name.
+/// The metric tells operators how many secrets this API cannot address.
 #[tokio::test]
 async fn a_metric_counts_the_secrets_whose_names_are_not_paths() {
     let (cluster, scaleway, _) = &start(1).await;

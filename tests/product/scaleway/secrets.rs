@@ -1,4 +1,4 @@
-//! Secrets, from their making to their end.
+//! The lifecycle of a secret in the Scaleway API.
 
 use conclave_testkit::{
     TestCluster,
@@ -38,7 +38,7 @@ async fn an_update_changes_only_the_fields_that_it_names() {
     let path = format!("secrets/{}", id(&made));
     assert_eq!(scaleway.get(&path).await.expect(200).json(), made);
 
-    // What is not said stays, `null` says nothing, and an empty list clears.
+    // An omitted or `null` field is unchanged, and an empty list clears the field.
     let change = async |said: Value| scaleway.patch(&path, said).await.expect(200).json();
     let described = change(json!({ "description": "" , "tags": null })).await;
     assert_eq!(
@@ -57,7 +57,7 @@ async fn an_update_changes_only_the_fields_that_it_names() {
     assert_eq!(change(json!({})).await, endless);
 }
 
-/// A charset, a body where none is wanted, Python's way to write yes and no, and types that say nothing.
+/// A charset, an unneeded body, Python's spelling of booleans, and placeholder type values.
 #[tokio::test]
 async fn what_the_sdks_add_to_requests_is_accepted() {
     let cluster = TestCluster::builder().nodes(1).start().await;
@@ -104,7 +104,7 @@ async fn a_secret_is_renamed_unless_the_name_is_taken() {
     let value = async |name: &str| setec.json("get", json!({ "Name": name })).await;
     assert_eq!(value("a/b/new").await.expect(200).value().0, b"kept");
     value("a/old").await.expect(404);
-    // Its own name is free for it.
+    // Renaming a secret to its current name succeeds.
     scaleway.patch(&path, json!({ "name": "new" })).await.expect(200);
 
     // A name that another secret has.
@@ -118,7 +118,7 @@ async fn a_secret_is_renamed_unless_the_name_is_taken() {
         (&answer["type"], &answer["resource_id"]),
         (&json!("already_exists"), &taken["id"])
     );
-    // One at which a former secret had a version of the same number: pollers there would keep its value.
+    // A name whose deleted secret had the same version number. Pollers of that name would keep the old value.
     setec.put("former", b"revoked").await;
     setec
         .json("delete", json!({ "Name": "former" }))
@@ -136,7 +136,7 @@ async fn a_secret_is_renamed_unless_the_name_is_taken() {
     assert_eq!(value("a/b/new").await.expect(200).value().0, b"kept");
 }
 
-/// Of those that want a name at the same time one gets it, and the others change nothing.
+/// The losing requests change nothing.
 #[tokio::test]
 async fn one_of_several_concurrent_requests_gets_a_name() {
     let cluster = TestCluster::builder().nodes(3).start().await;
@@ -223,7 +223,7 @@ async fn a_deleted_secret_can_be_restored() {
     let path = format!("secrets/{}", id(&made));
     scaleway.add(id(&made), b"kept").await;
     scaleway.delete(&path).await.expect(204);
-    // Whoever asks again has what they want.
+    // Deletion is idempotent.
     scaleway.delete(&path).await.expect(204);
     let deleted = scaleway.get(&path).await.expect(200).json();
     assert!(deleted["deletion_requested_at"].is_string(), "{deleted}");
@@ -249,7 +249,7 @@ async fn a_deleted_secret_can_be_restored() {
         .await
         .expect(404);
 
-    // Its name is free at once, as Terraform wants it; and a restore finds it taken then.
+    // The name is free immediately, as Terraform requires. A restore then conflicts with the new secret.
     let second = scaleway.create("short", json!({ "path": "/lived" })).await;
     let restore = format!("{path}/restore");
     let answer = scaleway.post(&restore, json!({})).await.expect(409).json();

@@ -1,7 +1,7 @@
 //! Each rule against each way to write or delete.
 //!
-//! An import is the one special writer. It leaves a secret alone once its rules or metadata were changed here, and it copies
-//! versions as they are at the source, whatever the mount sets.
+//! An import is the one special writer. It leaves a secret alone once its rules or metadata were changed at
+//! the destination, and it copies versions as they are at the source, whatever the mount sets.
 
 use super::apis::{Apis, Deleter, Writer, uri};
 use serde_json::{Value, json};
@@ -38,7 +38,7 @@ impl Rule {
                 !is_written
             }
             Self::Retention => {
-                // Version 1 can stay because it is active, so version 2 tells.
+                // Version 1 may be retained because it is active, so check version 2.
                 for number in [3, 4] {
                     assert!(apis.write(writer, name, number).await, "{name}");
                 }

@@ -4,7 +4,7 @@ use super::apis::{Apis, Writer, uri};
 use conclave_testkit::scaleway::Scaleway;
 use serde_json::{Value, json};
 
-/// The holder of a Scaleway key with the permission `write`.
+/// A client with a Scaleway key that has the permission `write`.
 async fn write_key(apis: &Apis) -> Scaleway {
     let key = apis
         .native("keys/create-scaleway", json!({ "permission": "write" }))

@@ -1,4 +1,4 @@
-//! Machines that wait for somebody's approval, where that is asked for. It is given and taken back over the API.
+//! Device approval, granted and withdrawn through the Tailscale API.
 
 use conclave_testkit::{
     TestCluster,
@@ -6,20 +6,20 @@ use conclave_testkit::{
 };
 use serde_json::{Value, json};
 
-/// In a cluster with `tailnet.device_approval`, where `app/a` is granted to `tag:ci`.
+/// Requires a cluster with `tailnet.device_approval` in which `tag:ci` may read `app/a`.
 pub async fn is_given_and_taken_back(cluster: &TestCluster, tailnet: &Tailnet) {
     let key = tailnet.auth_key(json!({ "tags": ["tag:ci"] })).await;
     let machine = Machine::new("waits");
     let waiting = tailnet.join(secret(&key), &machine).await.expect(202).json();
     let device = format!("device/{}", waiting["device"].as_str().expect("an id"));
     let shown = tailnet.get(&device).await.expect(200).json();
-    // Go takes an empty text for no time.
+    // The Go client reads an empty string as no time.
     assert_eq!(
         (&shown["authorized"], &shown["expires"]),
         (&json!(false), &json!(""))
     );
     assert_eq!(waiting_now(tailnet).await, [shown]);
-    // Its use of the key is spent.
+    // A pending device has already used up the key.
     tailnet
         .join(secret(&key), &Machine::new("second"))
         .await

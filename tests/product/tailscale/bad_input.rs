@@ -1,5 +1,5 @@
-//! Requests that are wrong, row by row of what has to be tried: each hears what is wrong, in the one form that clients read,
-//! and no key is made.
+//! Invalid Tailscale API requests. Each gets an error that names the problem, in the format that clients
+//! parse, and creates no key.
 
 use super::document::{client, listed};
 use conclave_testkit::{
@@ -160,7 +160,7 @@ async fn clients(tailnet: &Tailnet, client: &Value) {
         refused(&tailnet.post("tailnet/-/keys", body.clone()).await, 400, field);
         refused(&tailnet.put(&client_path, body).await, 400, field);
     }
-    // Only clients change, and none becomes something else.
+    // Only OAuth clients can be updated, and their key type cannot change.
     let rights = json!({ "scopes": ["all:read"] });
     let own = format!("tailnet/-/keys/{}", tailnet.key_id());
     refused(&tailnet.put(&own, rights.clone()).await, 400, "keyType");
@@ -238,7 +238,7 @@ async fn devices(tailnet: &Tailnet) {
     tailnet.delete(&device).await.expect(200);
 }
 
-/// All who have no living API key hear the same, whatever they ask for.
+/// Checks that all callers without a valid API key get the same error on every route.
 async fn callers(tailnet: &Tailnet) {
     let auth = tailnet.auth_key(json!({})).await;
     let client = client(tailnet, json!(["all:read"]), json!([])).await;
@@ -290,7 +290,7 @@ async fn callers(tailnet: &Tailnet) {
     refused(&send(tailnet.bare("GET", "tailnet/-/keys")).await, 401, "");
 }
 
-/// Tokens are refused in the words of RFC 6749.
+/// Checks that token requests fail with the error codes of RFC 6749.
 async fn oauth(tailnet: &Tailnet, client: &Value) {
     let (id, secret) = (id(client), secret(client));
     let right = format!("client_id={id}&client_secret={secret}");
@@ -333,7 +333,7 @@ async fn oauth(tailnet: &Tailnet, client: &Value) {
         .add(token["access_token"].as_str().expect("a token"));
 }
 
-/// Nobody joins with what is no key for it, and of a certificate request only the public key counts.
+/// Checks that joins with an invalid key or certificate request fail.
 async fn joiners(tailnet: &Tailnet) {
     let key = tailnet.auth_key(json!({})).await;
     let machine = Machine::new("never");
@@ -364,7 +364,7 @@ async fn joiners(tailnet: &Tailnet) {
         assert_eq!(answer.status, 400, "{field}: {}", answer.text());
         assert!(!answer.text().contains("tskey-"), "{}", answer.text());
     }
-    // None of that has burnt the key.
+    // None of these requests used up the key.
     tailnet
         .join(secret(&key), &Machine::new("first"))
         .await

@@ -1,5 +1,5 @@
-//! A key with the scope `secrets` calls every API, as one principal with the key's tags, and the configured grants decide.
-//! Once its deletion was answered, no node of no API lets it do anything.
+//! A Tailscale API key with the scope `secrets` works in every API, as one principal with the grants of its
+//! tags. Once its deletion is acknowledged, every node rejects it in every API.
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use conclave_proto::messages::AuditEntry;
@@ -12,17 +12,17 @@ use reqwest::{Method, RequestBuilder, header::CONTENT_TYPE};
 use serde_json::{Value, json};
 use std::time::{Duration, Instant};
 
-/// Granted to [`TAG`], as the cluster that these tests share has it.
+/// The actions that the test cluster grants to [`TAG`].
 pub const GRANTED: &[&str] = &["get", "info", "put", "activate"];
 pub const TAG: &str = "tag:reader";
 pub const NAMES: &str = "app/*";
 const VALUE: &str = r#"{"a":"b"}"#;
 
-/// One way to ask for a value.
+/// A request for a secret's value in one API.
 struct Way {
     api: &'static str,
     ask: fn(&Setec, &str, &str) -> RequestBuilder,
-    /// Nobody knows the key.
+    /// The status for an unknown key.
     unknown: u16,
 }
 
@@ -98,7 +98,7 @@ async fn a_key_calls_every_api(cluster: &TestCluster, tailnet: &Tailnet) {
     what_it_may_not(&reader).await;
     recorded(cluster, &principal).await;
 
-    // `all` is everything that Tailscale's API has, and no more.
+    // The scope `all` covers only the Tailscale API.
     for way in &WAYS {
         let answer = send((way.ask)(&tailnet.http, tailnet.key(), "app/a")).await;
         assert_eq!(answer.status, 403, "{}: {}", way.api, answer.text());
@@ -107,7 +107,7 @@ async fn a_key_calls_every_api(cluster: &TestCluster, tailnet: &Tailnet) {
     deleted(cluster, tailnet, &reader).await;
 }
 
-/// What grants do not decide about, a key does not open.
+/// Checks that the key cannot use routes that grants do not cover.
 async fn what_it_may_not(reader: &Tailnet) {
     let vault = async |method: &str, path: &str, body: Value| {
         let method = Method::from_bytes(method.as_bytes()).expect("a method");
@@ -133,7 +133,7 @@ async fn what_it_may_not(reader: &Tailnet) {
         let answer = vault(method, path, json!({ "type": "kv", "policy": "" })).await;
         assert_eq!(answer.status, 403, "{method} {path}: {}", answer.text());
     }
-    // By this `vault kv` finds out how to ask for a secret.
+    // `vault kv` uses this route to find the mount's version.
     vault("GET", "sys/internal/ui/mounts/secret/app/a", Value::Null)
         .await
         .expect(200);
@@ -168,7 +168,8 @@ async fn recorded(cluster: &TestCluster, principal: &str) {
     }
 }
 
-/// From the answer on, at every node, by every API; also a poll that would have been unchanged, once its time is over.
+/// Checks that a deleted key is rejected immediately by every node and API, and for polls after the staleness
+/// bound.
 async fn deleted(cluster: &TestCluster, tailnet: &Tailnet, reader: &Tailnet) {
     let poll = |node: usize| {
         let body = json!({ "Name": "app/a", "Version": 1, "UpdateIfChanged": true }).to_string();
@@ -202,7 +203,7 @@ async fn deleted(cluster: &TestCluster, tailnet: &Tailnet, reader: &Tailnet) {
     }
     for node in 0..cluster.len() {
         eventually("a poll is refused", PATIENCE, async || {
-            // The time at which the poll is sent counts, so a slow response cannot fail the test.
+            // Use the time at which the poll is sent, so that a slow response cannot fail the test.
             let sent_after = deleted.elapsed();
             match poll(node).await.status {
                 403 => Ok(()),

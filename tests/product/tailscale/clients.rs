@@ -1,5 +1,5 @@
-//! Tailscale's own client, unmodified: at every node, on without the one that led, and where too few are left. It asks nodes of
-//! this machine only.
+//! Tailscale's official client, unmodified: on every node, after a failover, and without a quorum. It only
+//! calls the local nodes.
 
 use conclave_testkit::{TestCluster, go::GoModule, programs::run, tailscale::Tailnet};
 use futures::future::join_all;
@@ -33,7 +33,7 @@ async fn the_unmodified_client_works_at_every_node() {
 async fn client(program: &Path, cluster: &TestCluster, node: usize, key: &str, stage: &str) {
     let mut command = Command::new(program);
     command
-        // Its OAuth goes by Go's default transport.
+        // The client's OAuth requests use Go's default transport, which reads this variable.
         .env("SSL_CERT_FILE", cluster.layout().authority())
         .env("CONCLAVE_INTEROP_URL", cluster.api(node))
         .env("CONCLAVE_INTEROP_KEY", key)

@@ -1,4 +1,4 @@
-//! Machines as callers read and select them, what is recorded of them and of their keys, and how they go with these.
+//! Devices in the Tailscale API: reading, filtering, auditing, and deletion together with their auth key.
 
 use super::callers::TAG;
 use conclave_client::Client;
@@ -8,10 +8,10 @@ use conclave_testkit::{
 };
 use serde_json::{Value, json};
 
-/// One that joined.
+/// An enrolled device.
 struct Joined {
     id: String,
-    /// Keeps its connections.
+    /// A client that keeps its connections open.
     client: Client,
 }
 
@@ -36,7 +36,7 @@ async fn they_go_with_their_key_if_that_is_wanted(cluster: &TestCluster, tailnet
     for joined in [&one, &two, &other] {
         assert_eq!(served(cluster, joined).await, cluster.len());
     }
-    // Also of a key that is gone already.
+    // This also works for a key that is already deleted.
     let deleted = delete(cluster, &first, &["--with-devices"]);
     assert_eq!(deleted["devices"], 2, "{deleted}");
     for joined in [&one, &two] {
@@ -44,7 +44,7 @@ async fn they_go_with_their_key_if_that_is_wanted(cluster: &TestCluster, tailnet
         refused(&tailnet.get(&format!("device/{}", joined.id)).await, 404, "");
     }
     assert_eq!(served(cluster, &other).await, cluster.len());
-    // Both at once. With the key nobody comes back.
+    // Delete a key and its device together. The key cannot be used to rejoin.
     let deleted = delete(cluster, &second, &["--with-devices"]);
     assert_eq!(deleted["devices"], 1, "{deleted}");
     assert_eq!(served(cluster, &other).await, 0);
@@ -55,7 +55,7 @@ async fn they_go_with_their_key_if_that_is_wanted(cluster: &TestCluster, tailnet
     recorded(cluster, &second, &other).await;
 }
 
-/// As Tailscale's client reads it.
+/// Checks the device's fields and the list filters that Tailscale's client uses.
 async fn shown_and_selected(tailnet: &Tailnet, joined: &Joined, key: &Value) {
     let path = format!("device/{}", joined.id);
     let shown = tailnet.get(&path).await.expect(200).json();
@@ -68,7 +68,7 @@ async fn shown_and_selected(tailnet: &Tailnet, joined: &Joined, key: &Value) {
         ("authorized", json!(true)),
         ("isEphemeral", json!(false)),
         ("addresses", json!([])),
-        // Whose the key is.
+        // The key's owner.
         ("user", key["userId"].clone()),
     ] {
         assert_eq!(shown[field], expected, "{field}: {shown}");
@@ -88,11 +88,11 @@ async fn shown_and_selected(tailnet: &Tailnet, joined: &Joined, key: &Value) {
         let mut devices = listed["devices"].as_array().expect("a list").iter();
         assert_eq!(devices.any(|device| *device == shown), is_among, "{query}");
     }
-    // To ignore it would be to answer with all.
+    // An unknown filter is rejected, because ignoring it would return all devices.
     refused(&tailnet.get("tailnet/-/devices?color=red").await, 400, "query");
 }
 
-/// By the ids of the key and the machine.
+/// Checks that the audit entries have the IDs of the key and the device.
 async fn recorded(cluster: &TestCluster, key: &Value, joined: &Joined) {
     let records = requests::audit(cluster).await;
     let (key, device) = (id(key), joined.id.as_str());
@@ -102,7 +102,7 @@ async fn recorded(cluster: &TestCluster, key: &Value, joined: &Joined) {
         ("put", "done", &[device]),
         ("revoke", "done", &[key]),
         ("delete", "done", &[device]),
-        // Somebody came with the key when it was gone.
+        // A join with the deleted key.
         ("login", "denied", &[key]),
     ] {
         let is_it = records.iter().any(|record| {
@@ -122,7 +122,7 @@ async fn join(cluster: &TestCluster, tailnet: &Tailnet, key: &Value, name: &str)
     }
 }
 
-/// By how many nodes.
+/// The number of nodes that serve the device.
 async fn served(cluster: &TestCluster, joined: &Joined) -> usize {
     let mut serving = 0;
     for node in 0..cluster.len() {

@@ -1,5 +1,5 @@
-//! The published document, example by example: the requests as curl sends them, the answers as they stand there. What newer
-//! clients read beside that is in every answer too.
+//! The examples in Tailscale's published API documentation, with requests as curl sends them. Responses also
+//! have the fields that newer clients read.
 
 use conclave_testkit::{
     setec::{Answer, send},
@@ -9,7 +9,7 @@ use jiff::Timestamp;
 use reqwest::header::CONTENT_TYPE;
 use serde_json::{Value, json};
 
-/// The document's tailnet, which the cluster's configuration names.
+/// The tailnet in the examples, which the cluster is configured with.
 pub const TAILNET: &str = "example.com";
 /// From 2021-12-09T23:22:39Z to 2022-03-09T23:22:39Z.
 const NINETY_DAYS_S: i64 = 90 * 24 * 60 * 60;
@@ -57,7 +57,7 @@ async fn its_examples_work(tailnet: &Tailnet) {
     refused(&tailnet.delete(&format!("{keys}/k123456CNTRL")).await, 404, "");
 }
 
-/// The request that stands there, and the answer to it.
+/// Sends the documented request to create a key, and checks the response.
 async fn its_key(tailnet: &Tailnet, keys: &str) -> Value {
     let body = r#"{
 "capabilities": {
@@ -91,7 +91,7 @@ async fn its_key(tailnet: &Tailnet, keys: &str) -> Value {
         "{made}"
     );
 
-    // Enough, said newer documents, is less; and curl calls it a form unless it is told otherwise.
+    // The minimal body of newer documentation, with curl's default form content type.
     let request = tailnet
         .request("POST", keys)
         .header(CONTENT_TYPE, "application/x-www-form-urlencoded");
@@ -107,9 +107,9 @@ async fn the_fields_of_newer_clients_work() {
     super::run(1, async |_, tailnet| what_newer_documents_say(tailnet).await).await;
 }
 
-/// What newer clients and documents say beside that.
+/// Checks the additions of newer clients and documentation.
 async fn what_newer_documents_say(tailnet: &Tailnet) {
-    // The caller's own tailnet, whatever it is called; a key as a bearer.
+    // `-` means the caller's tailnet, and the key may be a bearer token.
     let request = tailnet.bare("GET", "tailnet/-/keys").bearer_auth(tailnet.key());
     send(request).await.expect(200);
     let body = json!({
@@ -124,13 +124,13 @@ async fn what_newer_documents_say(tailnet: &Tailnet) {
         (&json!(3600), &json!("build machines"))
     );
 
-    // Go sends what nobody said.
+    // Go sends zero values for unset fields.
     let body = json!({
         "capabilities": { "devices": { "create": { "tags": null } } }, "expirySeconds": 0, "description": "",
     });
     let least = tailnet.post("tailnet/-/keys", body).await.expect(200).json();
     assert_eq!(least["expirySeconds"], NINETY_DAYS_S);
-    // As much as there may be of everything.
+    // Every field at its limit.
     let tags: Vec<String> = (10..42)
         .map(|number| format!("tag:{}{number}", "t".repeat(61)))
         .collect();
@@ -148,7 +148,7 @@ async fn what_newer_documents_say(tailnet: &Tailnet) {
         (&create["tags"], &json!(description))
     );
 
-    // A key belongs to its maker's owner, and `all` shows what others have.
+    // A key belongs to the owner of the key that created it. `all` also lists other owners' keys.
     let listed_of = async |all: &str| listed(&tailnet.get(&format!("tailnet/-/keys{all}")).await);
     assert!(listed_of("").await.contains(&id(&made).to_owned()));
     let client = client(tailnet, json!(["auth_keys"]), json!(["tag:ci"])).await;
@@ -164,13 +164,13 @@ async fn what_newer_documents_say(tailnet: &Tailnet) {
     }
 }
 
-/// An OAuth client with these scopes and tags.
+/// Creates an OAuth client with these scopes and tags.
 pub async fn client(tailnet: &Tailnet, scopes: Value, tags: Value) -> Value {
     let body = json!({ "keyType": "client", "scopes": scopes, "tags": tags });
     tailnet.post("tailnet/-/keys", body).await.expect(200).json()
 }
 
-/// The ids that a list shows.
+/// The IDs in a list response.
 pub fn listed(answer: &Answer) -> Vec<String> {
     assert_eq!(answer.status, 200, "{}", answer.text());
     assert!(!answer.text().contains("tskey-"), "{}", answer.text());
@@ -181,7 +181,7 @@ pub fn listed(answer: &Answer) -> Vec<String> {
 
 fn seconds(time: &Value) -> i64 {
     let text = time.as_str().unwrap_or_else(|| panic!("no time: {time}"));
-    // As the document writes them: no fractions.
+    // Times have no fractional seconds, as in the documentation.
     assert!(
         text.len() == "2021-12-09T23:22:39Z".len() && text.ends_with('Z'),
         "{text}"

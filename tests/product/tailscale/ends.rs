@@ -1,5 +1,5 @@
-//! Keys end by themselves, in the cluster's own time: then nobody lets their holders in, they are shown for a while, and others
-//! can be made in their place. The one node is started anew with a later clock.
+//! Expiry of keys by the cluster's clock. An expired key is rejected, is still shown for a while, and frees
+//! its slot. The test restarts its node with a later clock.
 
 use super::{
     approval,
@@ -48,7 +48,7 @@ async fn keys_end_by_themselves_and_make_room() {
     token.get("tailnet/-/keys").await.expect(200);
     there_are_not_endlessly_many(&cluster, &tailnet, &client).await;
 
-    // All but the first key and the client were made for an hour.
+    // Everything except the first key and the OAuth client has a TTL of one hour.
     go_on_after(&mut cluster, HOUR_S).await;
     for holder in [&caller, &token] {
         refused(&holder.get("tailnet/-/keys").await, 401, "");
@@ -70,10 +70,10 @@ async fn keys_end_by_themselves_and_make_room() {
     let mut living = [tailnet.key_id(), id(&client)];
     living.sort_unstable();
     assert_eq!(sorted(&all), living);
-    // There is room again, and a client gets its next token.
+    // New keys fit again, and the client gets a new token.
     tailnet.auth_key(json!({})).await;
     tailnet.token(&client).await;
-    // What has ended can be deleted all the same, and is shown for as long from then on.
+    // An expired key can still be deleted, which restarts the period in which it is shown.
     tailnet.delete(&own_path(&caller)).await.expect(200);
     let shown = tailnet.get(&own_path(&caller)).await.expect(200).json();
     assert!(
@@ -87,13 +87,13 @@ async fn keys_end_by_themselves_and_make_room() {
     }
     let shown = tailnet.get(&path(&used)).await.expect(200).json();
     assert_eq!(shown["invalid"], true, "it was made for 90 days");
-    // Its machine is still found by it.
+    // The key's device can still be found by the key.
     let delete = ["--json", "keys", "delete", id(&brief), "--with-devices"];
     let answer: Value = serde_json::from_str(&cluster.succeed(&delete)).expect("JSON");
     assert_eq!(answer["devices"], 1, "{answer}");
     assert_eq!(cluster.run(&delete).status.code(), Some(3));
 
-    // Nothing that people call with lives longer.
+    // No API key is valid for longer than 90 days.
     go_on_after(&mut cluster, 90 * DAY_S).await;
     refused(&tailnet.get("tailnet/-/keys").await, 401, "");
     let next = tailnet.beside(&cluster, &["--scope", "all"]).await;
@@ -101,7 +101,7 @@ async fn keys_end_by_themselves_and_make_room() {
     assert_eq!(shown["invalid"], true, "{shown}");
 }
 
-/// Once its one machine has joined. Nobody deleted it, until somebody does.
+/// Checks that a used single-use key is shown as invalid, and as revoked only once it is deleted.
 async fn a_used_key_is_shown_as_invalid(tailnet: &Tailnet) -> Value {
     let key = tailnet.auth_key(json!({ "preauthorized": true })).await;
     tailnet
@@ -119,7 +119,7 @@ async fn a_used_key_is_shown_as_invalid(tailnet: &Tailnet) -> Value {
     key
 }
 
-/// Of keys, nor of the tokens of one client.
+/// Checks the limits on the number of keys and on the tokens of one client.
 async fn there_are_not_endlessly_many(cluster: &TestCluster, tailnet: &Tailnet, client: &Value) {
     let living = listed(&tailnet.get("tailnet/-/keys?all=true").await).len();
     for _ in living..KEYS_MAX {
@@ -148,20 +148,20 @@ async fn there_are_not_endlessly_many(cluster: &TestCluster, tailnet: &Tailnet, 
     refused(&answer, 429, "");
 }
 
-/// One that lets machines in for an hour.
+/// Creates an auth key that is valid for an hour.
 async fn made(tailnet: &Tailnet) -> Value {
     let create = json!({ "reusable": true, "preauthorized": true, "tags": ["tag:ci"] });
     let body = json!({ "capabilities": { "devices": { "create": create } }, "expirySeconds": HOUR_S });
     tailnet.post("tailnet/-/keys", body).await.expect(200).json()
 }
 
-/// The status of a call of another API.
+/// The status of a setec `get` with this key.
 async fn value(holder: &Tailnet) -> u16 {
     let request = holder.http.request("get").bearer_auth(holder.key());
     send(request.body(r#"{"Name":"app/a"}"#)).await.status
 }
 
-/// Starts the node anew, so long after the test began and a little more.
+/// Restarts the node with its clock `seconds` plus half an hour ahead.
 async fn go_on_after(cluster: &mut TestCluster, seconds: u64) {
     let offset_ms = (seconds + HOUR_S / 2) * 1_000;
     cluster.stop(0).await;

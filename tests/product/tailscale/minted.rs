@@ -1,5 +1,5 @@
-//! Every secret that was given out, or sent to be given something for: none lies in a data directory, a log, metrics or the
-//! audit, in clear, base64, hexadecimal or otherwise.
+//! A search for leaked keys and tokens. None may occur in a data directory, a log, the metrics or the audit
+//! log, in any encoding.
 
 use conclave_testkit::{
     TestCluster,
@@ -9,10 +9,10 @@ use conclave_testkit::{
 };
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Ends the cluster's nodes.
+/// Stops the cluster's nodes and runs the search.
 pub async fn no_secret_lies_anywhere(cluster: &mut TestCluster, tailnet: &Tailnet) {
     let minted = tailnet.minted().all();
-    // A part of one is as good a mark: it may have been taken apart.
+    // Search for the secret part alone, because a node may store the parts separately.
     let secrets: Vec<&str> = minted.iter().map(|secret| after_id(secret)).collect();
     let search = Search::for_marks(&secrets);
     let planted = format!("before{}after", secrets[0]);
@@ -44,7 +44,7 @@ pub async fn no_secret_lies_anywhere(cluster: &mut TestCluster, tailnet: &Tailne
     }
 }
 
-/// What nobody but its holder knows.
+/// The secret part of a key.
 fn after_id(secret: &str) -> &str {
     secret.rsplit('-').next().expect("its last part")
 }

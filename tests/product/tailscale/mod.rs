@@ -1,4 +1,4 @@
-//! Tailscale's keys API and the machines that join by its keys, against real nodes.
+//! The Tailscale keys and devices API on real nodes.
 
 mod approval;
 mod bad_input;
@@ -24,7 +24,7 @@ async fn run(nodes: usize, scenario: impl AsyncFnOnce(&TestCluster, &Tailnet)) {
         .nodes(nodes)
         .production()
         .setting("tailnet.name", document::TAILNET)
-        // The same source is wrong about keys on purpose.
+        // The tests send many wrong keys from one address.
         .setting("limits.unknown_keys_per_s_per_source", "10000")
         .grant(callers::TAG, callers::GRANTED, &[callers::NAMES])
         .grant(operators::OPERATOR, &["operate"], &[])

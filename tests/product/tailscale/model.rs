@@ -1,5 +1,5 @@
-//! Keys, machines and names at random, against a model of what has to become of them: a key lets in as many as it may and no
-//! more, whatever is tried with it, at whichever node.
+//! A model-based test of random key, join and device operations across the nodes. A key never admits more
+//! devices than it may.
 
 use conclave_testkit::tailscale::{Machine, Tailnet, id, secret};
 use proptest::{collection::vec, prelude::*, strategy::ValueTree, test_runner::TestRunner};
@@ -10,7 +10,7 @@ const STEPS: usize = 120;
 const NAMES: usize = 4;
 const MACHINES: usize = 6;
 
-/// What somebody does. Numbers choose among those that there are.
+/// An operation. Its numbers select among the existing keys and devices.
 #[derive(Clone, Debug)]
 enum Step {
     MakeKey { reusable: bool },
@@ -19,11 +19,11 @@ enum Step {
     DeleteDevice(usize),
 }
 
-/// What has to be so.
+/// The expected state.
 #[derive(Default)]
 struct Model {
     keys: Vec<Key>,
-    /// By ids.
+    /// The devices by ID.
     devices: BTreeMap<String, Device>,
 }
 
@@ -36,7 +36,7 @@ struct Key {
 
 struct Device {
     name: String,
-    /// With which key and which machine it came.
+    /// The indexes of the key and the host that joined.
     came_by: (usize, usize),
     certificate: Value,
 }
@@ -59,7 +59,7 @@ async fn it_lets_in_whom_a_model_does(tailnet: &Tailnet) {
     let machines: Vec<Machine> = (0..MACHINES).map(|_| Machine::new("")).collect();
     let mut model = Model::default();
     for (position, step) in steps.iter().enumerate() {
-        // A failure shows what led to it.
+        // A failure prints the steps that led to it.
         let so_far = || format!("{:?}", &steps[..=position]);
         match *step {
             Step::MakeKey { reusable } => {
@@ -115,7 +115,7 @@ async fn it_lets_in_whom_a_model_does(tailnet: &Tailnet) {
 }
 
 impl Model {
-    /// The status that somebody has to hear.
+    /// The expected status of a join.
     fn joins(&self, key: usize, machine: usize, name: &str) -> u16 {
         let (devices, key_used) = (&self.devices, &self.keys[key]);
         if devices.values().any(|device| device.came_by == (key, machine)) {
@@ -143,7 +143,7 @@ impl Model {
             .values()
             .find(|device| device.came_by == (key, machine));
         match before {
-            // Whoever comes again hears the same.
+            // A repeated join returns the same certificate.
             Some(before) => assert_eq!(before.certificate, joined["certificate"], "{}", so_far()),
             None => {
                 let certificate = joined["certificate"].clone();

@@ -1,5 +1,5 @@
-//! API keys come from operators alone, by `conclave keys`: whoever could read more by one than he may is refused. What is made
-//! with a key belongs to whom the key does.
+//! Creation of API keys with `conclave keys`. Only operators can create one, and not one that could read more
+//! than they can. Keys created with an API key have the same owner.
 
 use conclave_testkit::{
     TestCluster,
@@ -8,7 +8,7 @@ use conclave_testkit::{
 use serde_json::{Value, json};
 use std::process::Output;
 
-/// Granted `operate` and nothing else.
+/// A principal with only the `operate` permission.
 pub const OPERATOR: &str = "uri:operator";
 
 #[tokio::test]
@@ -27,7 +27,7 @@ async fn only_they_make_api_keys(cluster: &TestCluster, tailnet: &Tailnet) {
         ("uri:app", &["create"], 4),
         ("uri:app", &["list"], 4),
         ("uri:app", &["delete", tailnet.key_id()], 4),
-        // By these he would read secrets, or have others read them.
+        // These keys would let the operator read secrets, or let others read them.
         (OPERATOR, &["create-api", "--scope", "all"], 4),
         (OPERATOR, &["create-api", "--scope", "secrets"], 4),
         (OPERATOR, &["create", "--tag", "tag:ci"], 4),
@@ -58,7 +58,7 @@ async fn only_they_make_api_keys(cluster: &TestCluster, tailnet: &Tailnet) {
     assert_eq!(tailnet.auth_key(json!({})).await["userId"], owner);
 }
 
-/// As its own key says it.
+/// The owner of the client's API key.
 async fn owner_of(holder: &Tailnet) -> String {
     let shown = holder.get(&format!("tailnet/-/keys/{}", holder.key_id())).await;
     let shown = shown.expect(200).json();

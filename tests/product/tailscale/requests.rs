@@ -1,4 +1,5 @@
-//! Certificate requests that ask for more than they may: of each only its public key counts, and not every one of these.
+//! Certificate signing requests from devices. Only the public key is used, and only some key types are
+//! accepted.
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use conclave_testkit::{
@@ -10,7 +11,7 @@ use serde_json::json;
 use std::fs;
 use x509_parser::{extensions::GeneralName, pem::parse_x509_pem};
 
-/// Made by `openssl req -new -newkey rsa:2048`: what we use makes none.
+/// Created with `openssl req -new -newkey rsa:2048`, because rcgen cannot generate RSA keys here.
 const RSA: &str = include_str!("rsa.pem");
 const BEGIN: &str = "-----BEGIN CERTIFICATE REQUEST-----";
 const END: &str = "-----END CERTIFICATE REQUEST-----";
@@ -61,7 +62,7 @@ async fn only_their_public_key_counts(cluster: &TestCluster, tailnet: &Tailnet) 
     );
     assert_eq!(shown.public_key().raw, key_pair.subject_public_key_info());
 
-    // One byte of the signature is another.
+    // Corrupt one byte of the signature.
     let mut forged = asked.der().to_vec();
     *forged.last_mut().expect("a signature") ^= 1;
     let lines: Vec<String> = STANDARD

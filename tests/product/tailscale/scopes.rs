@@ -1,4 +1,5 @@
-//! What each scope opens: every request is tried with a key of each. Whoever may only read changes nothing.
+//! Scopes in the Tailscale API. Every request is tried with a key of each scope, and read-only scopes change
+//! nothing.
 
 use super::document::{client, listed};
 use conclave_testkit::{
@@ -21,7 +22,7 @@ const SCOPES: [&str; 11] = [
     "secrets",
 ];
 
-/// What a request is about.
+/// The resource that a request addresses.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Target {
     Keys,
@@ -139,7 +140,7 @@ async fn lists_show_what_one_may_see(holders: &[(&str, Tailnet)]) {
     }
 }
 
-/// And does not even hear whether there is a key of some id.
+/// Checks that a key without a read scope sees only itself, and cannot tell whether another key ID exists.
 async fn whoever_sees_nothing_sees_himself(holders: &[(&str, Tailnet)]) {
     let secrets = holder_of(holders, "secrets");
     let own = format!("tailnet/-/keys/{}", secrets.key_id());
@@ -159,7 +160,7 @@ fn holder_of<'a>(holders: &'a [(&str, Tailnet)], scope: &str) -> &'a Tailnet {
 }
 
 impl Target {
-    /// Where it lies. Single ones are made for that.
+    /// The resource's path. Creates the resource if it is a single key or device.
     async fn path(self, cluster: &TestCluster, tailnet: &Tailnet) -> String {
         let key = |id: &str| format!("tailnet/-/keys/{id}");
         match self {

@@ -1,5 +1,5 @@
-//! Streams end with the right to them: once a key has ended, or a machine is deleted or has other tags, nothing is told that was
-//! changed afterwards, at whichever node.
+//! Streams close when their caller loses access. After a key expires or is deleted, or a device is deleted or
+//! retagged, no node sends it later changes.
 
 use super::{callers::TAG, document::client};
 use conclave_testkit::{
@@ -16,12 +16,12 @@ const SEEN: &str = "app/seen-by-streams";
 const UNSEEN: &str = "app/unseen-by-streams";
 const TOO_LATE: &str = "app/too-late-for-streams";
 
-/// Somebody who follows what changes, and how his right to that ends.
+/// An open change stream, and the request that revokes its access.
 struct Follower {
     who: &'static str,
     stream: Response,
     told: String,
-    /// Method, path and body.
+    /// The method, path and body of that request.
     end: (&'static str, String, &'static str),
 }
 
@@ -35,7 +35,7 @@ async fn they_end_with_keys_and_machines(cluster: &TestCluster, tailnet: &Tailne
         .beside(cluster, &["--scope", "all", "--scope", "secrets"])
         .await;
     let administrator = cluster.client();
-    // Nobody deletes it.
+    // This key expires without being deleted.
     let (key, mut expiring) = by_key(cluster, &all, &["--ttl", "10s"]).await;
     administrator.put(SEEN, b"first").await.expect("a put");
     expiring.read_until(SEEN).await;
@@ -98,7 +98,7 @@ async fn by_key(cluster: &TestCluster, all: &Tailnet, options: &[&str]) -> (Tail
     (key, follower)
 }
 
-/// Whoever changes a client ends its tokens too.
+/// A follower with an OAuth token. Updating a client also revokes its tokens.
 async fn by_token(
     cluster: &TestCluster,
     all: &Tailnet,
@@ -145,7 +145,7 @@ impl Follower {
         }
     }
 
-    /// It ends for want of the right, and has told nothing of this secret.
+    /// Asserts that the stream closes as denied, without an event about this secret.
     async fn ends_before(mut self, secret: &str) {
         self.read_until(r#""reason":"denied""#).await;
         let rest = timeout(PATIENCE, self.stream.text()).await;

@@ -1,4 +1,5 @@
-//! OAuth clients and their tokens: nobody gets by them what whoever made them lacks, and tokens end with their clients.
+//! OAuth clients and tokens. They never have more access than their creator, and tokens are revoked with
+//! their client.
 
 use super::document::client;
 use conclave_testkit::{
@@ -41,11 +42,11 @@ async fn they_give_what_they_have(cluster: &TestCluster, tailnet: &Tailnet) {
         let created = token.post("tailnet/-/keys", body.clone()).await;
         assert_eq!(created.status, status, "{body}: {}", created.text());
         if status == 403 {
-            // Nor by changing what is there.
+            // Updating an existing client cannot escalate either.
             refused(&token.put(&path(&made), body).await, 403, "than his own");
         }
     }
-    // A machine of others gets no tag from it that it lacks.
+    // The token cannot give another device a tag that it lacks itself.
     let others = tailnet.auth_key(json!({ "tags": ["tag:other"] })).await;
     let joined = tailnet.join(secret(&others), &Machine::new("tagged")).await;
     let joined = joined.expect(200).json();
@@ -57,7 +58,7 @@ async fn they_give_what_they_have(cluster: &TestCluster, tailnet: &Tailnet) {
     let shown = tailnet.get(&device).await.expect(200).json();
     assert_eq!(shown["tags"], json!(["tag:other"]));
 
-    // Whoever changes a client ends its tokens, also his own.
+    // Updating a client revokes its tokens, including the caller's.
     let less = json!({ "scopes": ["devices:core:read"], "tags": ["tag:ci"] });
     let changed = token.put(&path(&made), less.clone()).await.expect(200).json();
     assert_eq!(
@@ -65,7 +66,7 @@ async fn they_give_what_they_have(cluster: &TestCluster, tailnet: &Tailnet) {
         (&json!(["devices:core:read"]), None)
     );
     ended(cluster, &token).await;
-    // None takes the client as it was before its last change.
+    // No node issues a token from a stale version of the client.
     for _ in 0..10 {
         tailnet.put(&path(&made), less.clone()).await.expect(200);
         for node in 0..cluster.len() {
@@ -78,14 +79,14 @@ async fn they_give_what_they_have(cluster: &TestCluster, tailnet: &Tailnet) {
     refused(&reader.post("tailnet/-/keys", body).await, 403, "auth_keys");
     tailnet.delete(&path(&made)).await.expect(200);
     ended(cluster, &reader).await;
-    // What is gone is shown for a while, and changed by nobody.
+    // A deleted client is still shown for a while, but cannot be updated.
     let again = json!({ "scopes": ["all:read"] });
     refused(&tailnet.put(&path(&made), again).await, 404, "key");
     let shown = tailnet.get(&path(&made)).await.expect(200).json();
     assert_eq!(shown["scopes"], json!(["devices:core:read"]));
 }
 
-/// At every node, from the answer on.
+/// Asserts that every node rejects the token immediately.
 async fn ended(cluster: &TestCluster, token: &Tailnet) {
     for node in 0..cluster.len() {
         refused(&token.at(node).get("tailnet/-/devices").await, 401, "");

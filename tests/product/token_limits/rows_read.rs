@@ -9,7 +9,7 @@ use std::{collections::BTreeMap, ops::Range};
 
 /// How many objects of each kind there are at 1×. A scan at 10× reads at least 180 more rows.
 const SIZE: usize = 20;
-/// Allows for maintenance that runs meanwhile, and for the order of the index, which is random.
+/// Allows for concurrent maintenance, and for the order of the index, which is random.
 const SLACK_ROWS: u64 = 100;
 /// What each further item in a response may cost.
 const ROWS_PER_ITEM: u64 = 12;

@@ -64,7 +64,7 @@ async fn a_renewal_obeys_the_current_limits_of_the_login_mount() {
     let (_cluster, root) = start().await;
     enable_approle(&root, json!({})).await;
     let earlier = log_in(&root).await;
-    // The token mount has no say in logins.
+    // The token mount's limits do not apply to logins.
     tune(&root, "token", json!({"max_lease_ttl": "30m"})).await;
     assert_ttl(&renew(&root, &earlier, "700h").await, 700 * HOUR_S);
 

@@ -1,10 +1,10 @@
-//! Programs log in by the id of a role and a secret one, at any node.
+//! The AppRole auth method.
 
 use conclave_testkit::{TestCluster, setec::send, vault::Vault};
 use futures::future::{join, join_all};
 use serde_json::{Value, json};
 
-/// A role whose tokens read one secret, and its id.
+/// Creates a role whose tokens can read one secret, and returns its role ID.
 async fn role(root: &Vault, said: Value) -> String {
     root.post("sys/auth/approle", json!({"type": "approle"}))
         .await
@@ -28,7 +28,7 @@ async fn log_in(vault: &Vault, role_id: &str, secret_id: &Value) -> (u16, Value)
     loop {
         let request = vault.without_token("POST", "auth/approle/login");
         let answer = send(request.body(body.to_string())).await;
-        // As all clients do it where a node has much to do.
+        // Retry when the node is overloaded, as real clients do.
         if ![429, 503].contains(&answer.status) {
             return (answer.status, answer.json());
         }
@@ -49,7 +49,7 @@ async fn programs_log_in_by_a_secret_id_until_it_ends() {
             (&made["secret_id_ttl"], &made["secret_id_num_uses"]),
             (&json!(3600), &json!(0))
         );
-        // What one node made counts at the next.
+        // A secret ID from one node works on the next.
         let other = root.at((node + 1) % cluster.len());
         let (status, answer) = log_in(&other, &role_id, &made["secret_id"]).await;
         assert_eq!(status, 200, "{answer}");
@@ -86,11 +86,11 @@ async fn programs_log_in_by_a_secret_id_until_it_ends() {
             .await
             .expect(204);
         assert_eq!(log_in(&other, &role_id, &made["secret_id"]).await.0, 400);
-        // Its tokens live on.
+        // Tokens from a destroyed secret ID stay valid.
         holder.get("secret/data/app").await.expect(200);
     }
 
-    // Wrong ones are all refused alike.
+    // All wrong credentials get the same error.
     let made = secret_id(&root, json!({})).await;
     let refused = json!({"errors": ["invalid role or secret ID"]});
     for (role_id, secret_id) in [
@@ -100,14 +100,14 @@ async fn programs_log_in_by_a_secret_id_until_it_ends() {
         let answer = log_in(&root, role_id, &secret_id).await;
         assert_eq!(answer, (400, refused.clone()));
     }
-    // So are those of a role that is gone, and made anew under its name.
+    // So do the secret IDs of a role that was deleted and recreated with the same name.
     root.delete("auth/approle/role/web").await.expect(204);
     assert_eq!(log_in(&root, &role_id, &made["secret_id"]).await.0, 400);
     let again = json!({"token_policies": ["app"], "role_id": role_id});
     root.post("auth/approle/role/web", again).await.expect(204);
     assert_eq!(log_in(&root, &role_id, &made["secret_id"]).await.0, 400);
 
-    // With the method all its tokens end, at every node.
+    // Disabling the auth method revokes its tokens on every node.
     let chosen = json!({"secret_id": "chosen"});
     root.post("auth/approle/role/web/custom-secret-id", chosen)
         .await
@@ -120,7 +120,7 @@ async fn programs_log_in_by_a_secret_id_until_it_ends() {
         holder.at(node).get("secret/data/app").await.expect(403);
     }
 
-    // Who brings it back has to give new secret-ids.
+    // After the mount is restored, new secret IDs are needed.
     cluster.succeed(&["mount", "restore", "auth/approle"]);
     assert_eq!(log_in(&root, &role_id, &json!("chosen")).await.0, 400);
     let again = secret_id(&root, json!({})).await;
@@ -163,7 +163,7 @@ async fn each_use_is_won_once_also_while_the_leader_dies() {
         .map(|caller| log_in(caller, &role_id, &made["secret_id"]));
     let (answers, ()) = join(join_all(logins), cluster.kill(leader)).await;
     assert_eq!(won(&answers), 30);
-    // Each who won has a token that works.
+    // Each successful login has a working token.
     for (_, answer) in answers.iter().filter(|(status, _)| *status == 200) {
         let token = answer["auth"]["client_token"].as_str().expect("a token");
         root.at(left[0])
@@ -211,7 +211,7 @@ async fn each_part_of_a_role_has_a_path() {
     }
     let listed = send(root.request("LIST", "auth/approle/role")).await;
     assert_eq!(listed.expect(200).json()["data"]["keys"], json!(["web"]));
-    // Capitals make no difference.
+    // Role names are case-insensitive.
     root.get("auth/approle/role/Web").await.expect(200);
     for (path, body, words) in [
         (
@@ -232,7 +232,7 @@ async fn each_part_of_a_role_has_a_path() {
         .await
         .expect(404);
     root.get("auth/approle/role/none").await.expect(404);
-    // Who may log in from elsewhere only.
+    // A role that is bound to another network.
     let bound = json!({"bind_secret_id": false, "secret_id_bound_cidrs": ["10.0.0.0/8"], "role_id": "far"});
     root.post("auth/approle/role/far", bound).await.expect(204);
     let (status, answer) = log_in(&root, "far", &json!("")).await;

@@ -1,4 +1,4 @@
-//! One secret through several APIs.
+//! One secret accessed through the Vault API and the other APIs.
 
 use conclave_testkit::{TestCluster, setec::Setec, vault::Vault};
 use serde_json::json;
@@ -8,7 +8,7 @@ async fn what_one_api_writes_the_others_read() {
     let cluster = TestCluster::builder().nodes(1).start().await;
     let (vault, setec) = (Vault::root(&cluster), Setec::administrator(&cluster));
 
-    // An object of several fields is JSON for others, one text is that text.
+    // Other APIs see an object with several fields as JSON, and a single `value` string as that string.
     vault.put("app/api", json!({"a": "x", "b": {"c": 1}})).await;
     assert_eq!(cluster.succeed(&["get", "app/api"]), r#"{"a":"x","b":{"c":1}}"#);
     vault.put("app/plain", json!({"value": "hunter2"})).await;
@@ -30,7 +30,7 @@ async fn what_one_api_writes_the_others_read() {
             .contains(r#""data":{"big":123456789012345678901234567890}"#)
     );
 
-    // All of it is in one log, with the API and the holder of the token.
+    // One audit log has all of it, with the API and the token's principal.
     let log = cluster.succeed(&["--json", "audit", "list"]);
     for said in ["\"vault\"", "\"setec\"", "token:root", "app/api"] {
         assert!(log.contains(said), "{said} is not in {log}");
@@ -43,7 +43,7 @@ async fn the_current_version_is_the_active_one() {
     let (vault, setec) = (Vault::root(&cluster), Setec::administrator(&cluster));
     setec.put("staged", b"one").await;
     assert_eq!(setec.put("staged", b"two").await, 2);
-    // setec's second put waits to be activated.
+    // setec's second put is staged until it is activated.
     assert_eq!(vault.fields("staged").await, (json!({"value": "one"}), 1));
     let write = |cas: u64| json!({"data": {"value": "three"}, "options": {"cas": cas}});
     for not_current in [0, 2] {
@@ -64,12 +64,12 @@ async fn the_current_version_is_the_active_one() {
         .value();
     assert_eq!((value.as_slice(), version), (&b"three"[..], 3));
 
-    // To setec a deleted version is none, and its next put is what everybody gets.
+    // setec treats a deleted version as missing, so its next put becomes active.
     vault.delete("secret/data/staged").await.expect(204);
     setec.json("get", json!({"Name": "staged"})).await.expect(404);
     let gone = vault.get("secret/data/staged").await.expect(404).json();
     assert_eq!(gone["data"]["metadata"]["version"], 3);
-    // After it, check-and-set still means the version that is shown.
+    // After that, check-and-set still compares with the current version.
     assert!(
         vault
             .post("secret/data/staged", write(0))
@@ -81,7 +81,7 @@ async fn the_current_version_is_the_active_one() {
     assert_eq!(setec.put("staged", b"four").await, 4);
     assert_eq!(vault.fields("staged").await, (json!({"value": "four"}), 4));
 
-    // A secret that is gone for good leaves its numbers behind: none ever stands for two values.
+    // Deleting the metadata does not free the version numbers.
     vault.delete("secret/metadata/staged").await.expect(204);
     vault.get("secret/data/staged").await.expect(404);
     assert_eq!(

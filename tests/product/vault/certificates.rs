@@ -1,4 +1,5 @@
-//! Logins by client certificate: whom a role speaks for gets a token, at every node, and nothing else.
+//! The TLS certificate auth method. A certificate that matches a role gets a token on every node, and no
+//! other access.
 
 use conclave_client::ClientError;
 use conclave_testkit::{
@@ -45,7 +46,7 @@ async fn start(nodes: usize) -> (TestCluster, Vault, Authority, Identity) {
         json!({"certificate": ours.pem(), "allowed_common_names": "web*"}),
     )
     .await;
-    // Also at nodes that lag behind.
+    // Includes nodes that may lag.
     for node in 0..nodes {
         let http = Setec::new(&cluster, Some(&web)).at(node);
         log_in(&http, None).await.expect(200);
@@ -70,7 +71,7 @@ async fn a_certificate_logs_in_at_every_node_and_grants_nothing_else() {
         for path in ["/conclave/v1/status", "/v1/secret/data/app"] {
             send(http.bare(Method::GET, path)).await.expect(403);
         }
-        // The token does, by the same connection.
+        // The token works on the same connection.
         let read = http.bare(Method::GET, "/v1/secret/data/app");
         send(read.header("X-Vault-Token", token)).await.expect(200);
     }
@@ -111,7 +112,7 @@ async fn a_certificate_without_a_role_cannot_log_in() {
         }
     }
 
-    // The clients' CA is one like another: a role has to name it.
+    // The cluster's client CA is not special: a role has to name it.
     let client = Setec::principal(cluster, "uri:app");
     log_in(&client, None).await.expect(400);
     let clients = fs::read_to_string(cluster.layout().client_authority().0).expect("the CA");
@@ -124,7 +125,7 @@ async fn a_certificate_without_a_role_cannot_log_in() {
     let answer = log_in(&client, None).await.expect(200).json();
     assert_eq!(answer["auth"]["metadata"]["cert_name"], "clients");
 
-    // One certificate may speak for itself, and for nobody whom its key signs.
+    // A role may name a single certificate. It then does not match certificates that its key signs.
     let single = authority_of("single", |_| {});
     role(root, "single", json!({"certificate": single.pem()})).await;
     let itself = identity(cluster, "single", &single.pem(), single.key());
@@ -140,7 +141,7 @@ async fn a_certificate_without_a_role_cannot_log_in() {
     );
 }
 
-/// Roles take from nobody who they are: nodes name the same authorities as before.
+/// The handshake advertises the same CAs with or without roles, so clients keep their identity.
 #[tokio::test]
 async fn roles_do_not_change_which_certificate_a_client_chooses() {
     let (cluster, _, _, web) = &start(1).await;
@@ -152,7 +153,7 @@ async fn roles_do_not_change_which_certificate_a_client_chooses() {
     assert!(said.contains("tls.api_asks_for_any_certificate"), "{said}");
 }
 
-/// What one names lets nobody in elsewhere, and keeps nobody out: not with a hundred authorities of the same name either.
+/// A role neither admits nor blocks logins in another namespace, even with a hundred CAs of the same name.
 #[tokio::test]
 async fn roles_apply_only_in_their_namespace() {
     let (cluster, root, _, web) = &start(3).await;
@@ -183,7 +184,7 @@ async fn roles_apply_only_in_their_namespace() {
     }
 }
 
-/// A test that asks the next node at once finds what a node forgot that only lags behind.
+/// Calls the next node immediately after each change, to catch a lagging node that uses stale state.
 #[tokio::test]
 async fn a_changed_role_applies_immediately_at_every_node() {
     let (cluster, root, _, _) = &start(3).await;
@@ -195,7 +196,7 @@ async fn a_changed_role_applies_immediately_at_every_node() {
         role(&root.at(first), "turn", json!({"certificate": old.pem()})).await;
         log_in(&by_old.at(second), Some("turn")).await.expect(200);
         role(&root.at(second), "turn", json!({"certificate": new.pem()})).await;
-        // By an open connection, and by a new one.
+        // On an open connection and on a new one.
         log_in(&by_old.at(second), Some("turn")).await.expect(400);
         log_in(&by_new.at(third), Some("turn")).await.expect(200);
         root.at(third).delete("auth/cert/certs/turn").await.expect(204);
@@ -228,7 +229,7 @@ async fn a_token_is_renewed_only_with_the_same_certificate() {
     assert_eq!(renewed(&nobody).await, 200);
     binding(false).await;
 
-    // Nobody keeps by renewing what an administrator took away.
+    // A renewal fails if the role's policies have changed.
     role(root, "web", json!({"token_policies": "default"})).await;
     assert_eq!(renewed(&own).await, 400);
     role(root, "web", json!({})).await;
@@ -268,7 +269,7 @@ async fn a_revoked_certificate_cannot_log_in() {
     let refused = root.post("auth/cert/crls/ours", url).await.expect(400);
     assert!(refused.text().contains("nodes fetch no lists"));
 
-    // What the cluster revoked is refused wherever it is shown.
+    // A certificate that the cluster revoked is rejected everywhere.
     let file = stolen.certificate.to_str().expect("a path in UTF-8");
     cluster.succeed(&["pki", "revoke", file]);
     for node in 0..3 {
@@ -284,7 +285,7 @@ async fn a_revoked_certificate_cannot_log_in() {
     assert!(cannot_connect(cluster, &stolen).await);
 }
 
-/// Its authority's list comes while somebody logs in again and again: from then on no token is made.
+/// A CRL is written during concurrent logins. No token is issued afterwards.
 #[tokio::test]
 async fn no_login_succeeds_after_a_concurrent_revocation() {
     let (cluster, root, ours, _) = &start(3).await;
@@ -294,7 +295,7 @@ async fn no_login_succeeds_after_a_concurrent_revocation() {
     let racer = Setec::new(cluster, Some(&racer));
     let named = json!({"certificate": ours.pem(), "allowed_common_names": "racer"});
     role(root, "racing", named).await;
-    // On a busy machine the revocation can win every race below.
+    // Log in once first, because on a busy host the revocation can win every race below.
     log_in(&racer, Some("racing")).await.expect(200);
     for _ in 0..5 {
         let logins = (0..12).map(|number| {
@@ -333,7 +334,7 @@ async fn no_login_succeeds_after_a_concurrent_revocation() {
     assert!(logins > 0 && lists >= 5, "{logins} logins, {lists} lists");
 }
 
-/// It cannot read whom roles speak for, and refuses nobody for that.
+/// A sealed node cannot read the roles, so it must not deny the login.
 #[tokio::test]
 async fn a_login_at_a_sealed_node_is_503() {
     let (cluster, _, _, web) = &mut start(3).await;
@@ -358,7 +359,7 @@ async fn a_login_at_a_sealed_node_is_503() {
         .expect(200);
 }
 
-/// Where no CA vouches for clients all certificates are let through: a login needs one that a role speaks for.
+/// Without a client CA the handshake accepts any certificate, but a login still needs a matching role.
 #[tokio::test]
 async fn roles_decide_where_no_ca_vouches_for_clients() {
     let mut cluster = TestCluster::builder().nodes(1).start_only(&[]).launch();
@@ -383,9 +384,9 @@ async fn roles_decide_where_no_ca_vouches_for_clients() {
     }
 }
 
-/// Writes a role, which gives the policy `app` unless told otherwise.
+/// Writes a role, which has the policy `app` unless `said` overrides it.
 async fn role(root: &Vault, name: &str, said: Value) {
-    // As hvac does, it repeats the name, and hears nothing of it.
+    // Repeat the name in the body, as hvac does. That must cause no warning.
     let mut role = json!({"name": name, "token_policies": "app"});
     let said = said.as_object().expect("an object").clone();
     role.as_object_mut().expect("an object").extend(said);
@@ -429,7 +430,7 @@ fn params(name: &str, change: impl FnOnce(&mut CertificateParams)) -> Certificat
     params
 }
 
-/// A client's certificate of this common name, with its key.
+/// Issues a client certificate with this common name.
 fn issue(
     cluster: &TestCluster,
     name: &str,
@@ -473,7 +474,7 @@ fn revocation_list(of: &Authority, revoked: u64) -> String {
     list.pem().expect("by PEM")
 }
 
-/// Puts another line in the place of one of a node's configuration.
+/// Replaces the line of a node's configuration that starts with `key`.
 fn replace(cluster: &TestCluster, node: usize, key: &str, other: &str) {
     let path = &cluster.node(node).config;
     let config = fs::read_to_string(path).expect("a configuration");
@@ -486,8 +487,8 @@ fn replace(cluster: &TestCluster, node: usize, key: &str, other: &str) {
     fs::write(path, changed).expect("a configuration");
 }
 
-/// A client that shows the first of its certificates whose authority is asked for, or its first one where none is named: as
-/// those in Java and Go do.
+/// Selects a certificate as Java and Go clients do: the first whose CA the server advertises, or the very
+/// first if it advertises none.
 #[derive(Debug)]
 struct Choosy(Vec<(Vec<u8>, SingleCertAndKey)>);
 

@@ -1,4 +1,4 @@
-//! Vault's own clients, unmodified, at every node, and on without the one that led.
+//! Unmodified Vault clients, run against every node and after a failover.
 
 use conclave_testkit::{
     TestCluster,
@@ -58,7 +58,7 @@ async fn hvac_passes_its_own_tests() {
     run_at("hvac's own tests", &cluster, 0, tests).await;
 }
 
-/// The official command, from a cluster's first moment on: first as operators use it, then as everybody does.
+/// The official Vault CLI on a new cluster: first the operator commands, then the everyday ones.
 #[tokio::test]
 async fn the_command_vault_works() {
     let installed =
@@ -78,14 +78,14 @@ async fn the_command_vault_works() {
     }
 }
 
-/// Programs that others made of these clients: Terraform and External Secrets.
+/// Terraform and External Secrets, which are built on these clients.
 #[tokio::test]
 #[ignore = "it builds large programs: make clients"]
 async fn programs_that_use_vault_work() {
     let cluster = TestCluster::builder().nodes(3).start().await;
     for (node, module) in [(1, "external-secrets"), (2, "terraform")] {
         let mut tests = Command::new("go");
-        // Terraform's own tests want to be seen.
+        // The Terraform tests need verbose output.
         tests
             .args(["test", "-v", "-count=1", "."])
             .current_dir(interop(module));
@@ -93,17 +93,17 @@ async fn programs_that_use_vault_work() {
     }
 }
 
-/// A program in `tests/interop` that tries all that a client can.
+/// A program in `tests/interop` that exercises one client library.
 struct Client {
     name: &'static str,
     program: PathBuf,
     arguments: Vec<PathBuf>,
-    /// It tries again by itself until another node leads.
+    /// Whether the client retries until a new leader is elected.
     is_patient: bool,
 }
 
 impl Client {
-    /// Those that this machine can run. The others are skipped.
+    /// The clients that can run on this host. The others are skipped.
     fn all_here() -> Vec<Self> {
         let mut clients = Vec::new();
         if let Some(module) = GoModule::find("vault-go", "OpenBao's and HashiCorp's clients for Go") {
@@ -145,7 +145,8 @@ impl Client {
         }
     }
 
-    /// Runs it at a node, with names of its own for each run. `kept`: a secret from before a node was killed.
+    /// Runs the program against a node, with unique secret names. `kept` names a secret written before the
+    /// failover.
     async fn check(&self, cluster: &TestCluster, node: usize, run: &str, kept: Option<&str>) {
         let mut command = Command::new(&self.program);
         command
@@ -166,7 +167,7 @@ async fn run_at(name: &str, cluster: &TestCluster, node: usize, mut program: Com
     run(&format!("{name} at node {node}"), program).await;
 }
 
-/// vaultrs has a workspace of its own: the product depends on nothing of it.
+/// Builds the vaultrs program, which has its own workspace to keep its dependencies out of the product's.
 fn compile_vault_rust() -> PathBuf {
     let target = Path::new(env!("CARGO_TARGET_TMPDIR")).join("vault-rust");
     let built = Command::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()))

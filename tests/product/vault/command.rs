@@ -1,4 +1,5 @@
-//! What each `vault kv` command sends, field by field. The command itself is not on every machine.
+//! Replays the requests of each `vault kv` command, so that they are tested where the Vault CLI is not
+//! installed.
 
 use conclave_testkit::{TestCluster, setec::Answer, vault::Vault};
 use reqwest::header::CONTENT_TYPE;
@@ -41,7 +42,7 @@ async fn every_command_of_vault_kv_finds_what_it_needs() {
             .expect(204);
     }
 
-    // rollback -version=2: both versions are read, and the old one is written on the condition of the present one.
+    // rollback -version=2: reads both versions, and writes the old one with check-and-set on the current one.
     let old = vault.get(&format!("{data}?version=2")).await.expect(200).json();
     assert_eq!(old["data"]["metadata"]["deletion_time"], "");
     let back = json!({"data": old["data"]["data"], "options": {"cas": 3}});
@@ -58,7 +59,7 @@ async fn metadata(vault: &Vault) {
         json!({"max_versions": 9, "delete_version_after": "1h0m0s", "custom_metadata": {"a": "1", "b": "2"}});
     asked(vault, "PUT", path, put).await.expect(204);
 
-    // metadata patch -max-versions=5 sends empty pairs too.
+    // metadata patch -max-versions=5 also sends empty custom metadata.
     let patch = json!({"max_versions": 5, "custom_metadata": {}});
     asked(vault, "PATCH", path, patch).await.expect(204);
     let after = said().await;
@@ -71,12 +72,12 @@ async fn metadata(vault: &Vault) {
     let patch = json!({"custom_metadata": {"a": null}});
     asked(vault, "PATCH", path, patch).await.expect(204);
     assert_eq!(said().await["custom_metadata"], json!({"b": "2"}));
-    // hvac sends what it was not told as null.
+    // hvac sends null for unset fields.
     let nothing = json!({"delete_version_after": null, "max_versions": 6});
     asked(vault, "POST", path, nothing).await.expect(204);
     assert_eq!(said().await["delete_version_after"], "1h0m0s");
 
-    // metadata put -cas-required, after which neither put nor patch may do without.
+    // metadata put -cas-required, after which put and patch need check-and-set.
     asked(vault, "PUT", path, json!({"cas_required": true}))
         .await
         .expect(204);

@@ -1,4 +1,5 @@
-//! Who holds a token: one person however they log in and at whichever node, with what that and their groups allow.
+//! Identity: entities, aliases and groups. A user is the same entity on every node, with the policies of that
+//! entity and its groups.
 
 use conclave_testkit::{TestCluster, setec::send, signer::Signer, vault::Vault};
 use futures::{StreamExt, future::join_all, stream};
@@ -10,7 +11,7 @@ const BY_NAME: &str = r#"
     path "secret/data/{{identity.groups.names.devs.metadata.folder}}" { capabilities = ["read"] }
 "#;
 
-/// Makes people who log in by password, and answers the accessor of that way.
+/// Creates userpass users, and returns the mount's accessor.
 async fn people(root: &Vault, names: &[&str]) -> String {
     root.post("sys/auth/userpass", json!({"type": "userpass"}))
         .await
@@ -53,7 +54,7 @@ async fn who_logs_in_is_one_person_with_all_that_this_allows() {
         root.put(secret, json!({"a": "b"})).await;
     }
 
-    // At all nodes at the same moment, for the first time.
+    // Concurrent first logins on all nodes.
     let logins = (0..12).map(|number| {
         let vault = root.at(number % cluster.len());
         async move { log_in(&vault, "ada").await }
@@ -74,7 +75,7 @@ async fn who_logs_in_is_one_person_with_all_that_this_allows() {
     );
     assert_eq!(data(&ada, "auth/token/lookup-self").await["entity_id"], json!(id));
 
-    // What is filled into a policy's paths follows at once, at every node.
+    // Templated policies follow a change of the entity immediately, on every node.
     ada.get("secret/data/ada/db").await.expect(403);
     root.post(&format!("identity/entity/id/{id}"), json!({"name": "ada"}))
         .await
@@ -84,7 +85,7 @@ async fn who_logs_in_is_one_person_with_all_that_this_allows() {
         ada.at(node).get("secret/data/eve/db").await.expect(403);
     }
 
-    // So do the policies of an entity, and of groups, also through others.
+    // So do the policies of the entity and of its direct and inherited groups.
     root.policy(
         "shared",
         r#"path "secret/data/shared" { capabilities = ["read"] }"#,
@@ -109,7 +110,7 @@ async fn who_logs_in_is_one_person_with_all_that_this_allows() {
     let shown = data(&root, &format!("identity/entity/id/{id}")).await;
     assert_eq!(shown["direct_group_ids"], json!([inner]));
     assert_eq!(shown["inherited_group_ids"].as_array().map(Vec::len), Some(1));
-    // No group is its own member.
+    // Group membership cannot form a cycle.
     let circle = json!({"member_group_ids": shown["inherited_group_ids"]});
     root.post(&format!("identity/group/id/{inner}"), circle)
         .await
@@ -117,7 +118,7 @@ async fn who_logs_in_is_one_person_with_all_that_this_allows() {
     root.delete("identity/group/name/all").await.expect(204);
     ada.at(0).get("secret/data/shared").await.expect(403);
 
-    // A child is the same person's. Who is disabled may do nothing, until that is undone.
+    // A child token has the same entity. A disabled entity's tokens are denied until it is enabled again.
     root.policy(
         "making",
         r#"path "auth/token/create" { capabilities = ["update"] }"#,
@@ -143,7 +144,7 @@ async fn who_logs_in_is_one_person_with_all_that_this_allows() {
     root.post(&entity, json!({"disabled": false})).await.expect(204);
     ada.get("secret/data/ada/db").await.expect(200);
 
-    // Two that are one person: tokens of both are that person's.
+    // After a merge, the tokens of both entities belong to the merged one.
     let (eve, other) = log_in(&root, "eve").await;
     let merge = json!({"from_entity_ids": [other], "to_entity_id": id});
     let refused = root
@@ -162,7 +163,7 @@ async fn who_logs_in_is_one_person_with_all_that_this_allows() {
     eve.get("secret/data/ada/db").await.expect(200);
     root.get(&format!("identity/entity/id/{other}")).await.expect(404);
 
-    // Who is gone leaves tokens that do nothing.
+    // The tokens of a deleted entity are denied.
     root.delete(&entity).await.expect(204);
     for holder in [&ada, &eve, &child] {
         holder.at(1).get("secret/data/ada/db").await.expect(403);
@@ -171,7 +172,7 @@ async fn who_logs_in_is_one_person_with_all_that_this_allows() {
     assert_eq!(group["member_entity_ids"], json!(null));
 }
 
-/// Who says in which groups people are.
+/// A JWT issuer whose tokens have a groups claim.
 struct Issuer {
     signer: Signer,
     accessor: Value,
@@ -206,7 +207,7 @@ impl Issuer {
     }
 }
 
-/// Makes an external group with the policy `shared`, and answers its id.
+/// Creates an external group with the policy `shared`, and returns its ID.
 async fn devs(root: &Vault, issuer: &Issuer) -> String {
     let group = json!({"name": "external", "type": "external", "policies": ["shared"]});
     let group = root.post("identity/group", group).await.expect(200).json();
@@ -216,7 +217,7 @@ async fn devs(root: &Vault, issuer: &Issuer) -> String {
     group
 }
 
-/// Members of an external group are those of whom an issuer says so.
+/// The groups claim of a login determines membership in external groups.
 #[tokio::test]
 async fn logins_set_the_members_of_an_external_group() {
     let cluster = TestCluster::builder().nodes(3).start().await;
@@ -235,7 +236,7 @@ async fn logins_set_the_members_of_an_external_group() {
     let (ann, id) = log_in(0, json!(["Devs", "others"])).await;
     ann.get("secret/data/shared").await.expect(403);
 
-    // What was said before somebody made the group counts as well.
+    // A login from before the group was created counts too.
     let group = devs(root, &issuer).await;
     for node in 0..cluster.len() {
         ann.at(node).get("secret/data/shared").await.expect(200);
@@ -243,7 +244,7 @@ async fn logins_set_the_members_of_an_external_group() {
     let shown = data(root, &format!("identity/group/id/{group}")).await;
     assert_eq!(shown["member_entity_ids"], json!([id]));
 
-    // Who is said to have left it has left it with all tokens.
+    // A login without the group removes its policies from all of the entity's tokens.
     let (again, same) = log_in(1, json!(["others"])).await;
     assert_eq!(same, id);
     for holder in [&ann, &again] {
@@ -291,7 +292,7 @@ async fn ten_thousand_others_hold_up_neither_logins_nor_whoever_looks_at_groups(
     assert!(after.0 < 3 * before.0 && after.1 < Duration::from_secs(2));
 }
 
-/// What Terraform's provider does with each of them: made, read, changed, listed, taken away.
+/// The lifecycle that Terraform's provider uses for each: create, read, update, list, delete.
 #[tokio::test]
 async fn entities_groups_and_aliases_are_created_read_listed_and_deleted() {
     let cluster = TestCluster::builder().nodes(1).start().await;
@@ -312,7 +313,7 @@ async fn entities_groups_and_aliases_are_created_read_listed_and_deleted() {
         (&shown["metadata"], &shown["disabled"]),
         (&json!({"team": "core"}), &json!(false))
     );
-    // As the command sends pairs.
+    // The Vault CLI sends metadata as `key=value` strings.
     post("identity/entity/name/ada", json!({"metadata": ["x=1", "y=a=b"]}))
         .await
         .expect(204);
@@ -320,7 +321,7 @@ async fn entities_groups_and_aliases_are_created_read_listed_and_deleted() {
         data(&root, &format!("identity/entity/id/{ada}")).await["metadata"],
         json!({"x": "1", "y": "a=b"})
     );
-    // Who logs in by this name is somebody who was known before.
+    // A login with a pre-created alias gets that alias's entity.
     let alias = json!({"name": "ada", "mount_accessor": accessor, "canonical_id": ada});
     let alias = made("identity/entity-alias", alias).await;
     assert_eq!(log_in(&root, "ada").await.1, ada);
@@ -346,7 +347,7 @@ async fn entities_groups_and_aliases_are_created_read_listed_and_deleted() {
         .await
         .expect(204);
 
-    // A group whose members are said by logins.
+    // An external group.
     let group = made("identity/group", json!({"name": "ops", "type": "external"})).await;
     let named = json!({"name": "ops", "mount_accessor": accessor, "canonical_id": group});
     let of_group = made("identity/group-alias", named.clone()).await;
@@ -362,7 +363,7 @@ async fn entities_groups_and_aliases_are_created_read_listed_and_deleted() {
 
     for (path, keys) in [
         ("identity/entity/id", json!([ada])),
-        // That was written by this name.
+        // The entity that was written by name above.
         ("identity/entity/name", json!(["ada"])),
         ("identity/entity-alias/id", json!([alias])),
         ("identity/group/id", json!([group])),
@@ -386,7 +387,7 @@ async fn entities_groups_and_aliases_are_created_read_listed_and_deleted() {
     ] {
         root.delete(&path).await.expect(204);
         root.get(&path).await.expect(404);
-        // There need not be one.
+        // Deleting a missing object succeeds.
         root.delete(&path).await.expect(204);
     }
     send(root.request("LIST", "identity/entity/id")).await.expect(404);

@@ -1,4 +1,4 @@
-//! Logins by JWT and at an issuer of OpenID Connect, with providers on loopback that the tests play themselves.
+//! The JWT and OIDC auth methods, with mock providers on loopback.
 
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use conclave_testkit::{
@@ -23,7 +23,7 @@ fn now_s() -> u64 {
     now.expect("a time after 1970").as_secs()
 }
 
-/// What an honest issuer says of somebody.
+/// Valid claims for this subject.
 fn claims(subject: &str) -> Value {
     let now_s = now_s();
     json!({"iss": "https://idp.example", "sub": subject, "aud": ["conclave"], "iat": now_s, "exp": now_s + 300})
@@ -99,7 +99,7 @@ async fn a_valid_jwt_logs_in_at_every_node_until_its_role_is_deleted() {
     let (cluster, root, [signer, other]) = start(3).await;
     let good = valid_claims();
 
-    // At each node, by each key, with the default role.
+    // Log in on each node and with each key, using the default role.
     for (node, signer) in [&signer, &other, &signer].into_iter().enumerate() {
         let answer = login(&root.at(node), "jwt", "", &signer.sign(&good))
             .await
@@ -117,7 +117,7 @@ async fn a_valid_jwt_logs_in_at_every_node_until_its_role_is_deleted() {
         holder.post("auth/token/renew-self", json!({})).await.expect(200);
     }
 
-    // A role that is gone renews nothing and lets nobody in, at any node.
+    // After a role is deleted, no node accepts its logins or renewals.
     let answer = login(&root, "jwt", "app", &signer.sign(&good))
         .await
         .expect(200)
@@ -244,7 +244,7 @@ async fn a_provider_that_hangs_or_lies_hurts_nobody_else() {
         "identity provider",
     );
 
-    // While many wait for the one that hangs, others log in, write and read.
+    // While many logins wait for the hanging provider, other logins, writes and reads succeed.
     let storm: Vec<_> = (0..150)
         .map(|_| {
             let (vault, jwt) = (root.clone(), jwt.clone());
@@ -262,12 +262,12 @@ async fn a_provider_that_hangs_or_lies_hurts_nobody_else() {
     }
 }
 
-/// An issuer of OpenID Connect, at which everybody is Ann, and who forgets no code's challenge.
+/// A mock OIDC issuer. It authenticates every user as Ann, and remembers each code's PKCE challenge.
 struct Issuer {
     provider: StandIn,
-    /// What was said where somebody went to log in, by the code that was given for it.
+    /// The query of each authorization request, by the code that it was given.
     asked: Arc<Mutex<BTreeMap<String, BTreeMap<String, String>>>>,
-    /// Whether somebody has agreed that the device logs in.
+    /// Whether the user has approved the device flow.
     has_agreed: Arc<Mutex<bool>>,
 }
 
@@ -328,7 +328,7 @@ impl Issuer {
             })),
             "/token" => {
                 let said = pairs(&question.body);
-                // us:pass word, each encoded.
+                // `us:pass word`, with each part URL-encoded.
                 assert_eq!(question.authorization, "Basic dXM6cGFzcyt3b3Jk");
                 if said.get("device_code").is_some_and(|code| code == "device") {
                     return match *has_agreed.lock().expect("a lock") {
@@ -349,7 +349,7 @@ impl Issuer {
         }
     }
 
-    /// What a browser comes back with that went there: the state and a code.
+    /// Simulates the browser's visit to the authorization URL, and returns the callback's state and code.
     fn log_in(&self, address: &str, code: &str) -> String {
         let (address, query) = address.split_once('?').expect("an address with a query");
         assert_eq!(address, format!("{}/login", self.provider.url));
@@ -397,7 +397,7 @@ async fn a_login_at_an_issuer_is_finished_once_at_any_node() {
 
     let elsewhere = json!({"redirect_uri": "http://evil.example/"});
     assert_eq!(begin(0, elsewhere).await["auth_url"], "");
-    // Where somebody goes to log in is never wrapped.
+    // The authorization URL is never wrapped.
     let wrapped = root.without_token("POST", "auth/oidc/oidc/auth_url");
     let wrapped = wrapped.header("X-Vault-Wrap-TTL", "60");
     let body = json!({ "redirect_uri": redirect_uri }).to_string();
@@ -422,7 +422,7 @@ async fn a_login_at_an_issuer_is_finished_once_at_any_node() {
         refused(&finish(node, &query).await, 400, "Expired or missing OAuth state");
     }
 
-    // Of many who come back with the same, one gets a token; with another nonce nobody does.
+    // Of many identical callbacks, one gets a token. With another nonce, none does.
     let address = begin(2, wanted.clone()).await["auth_url"]
         .as_str()
         .expect("an address")
@@ -453,7 +453,7 @@ async fn a_login_at_an_issuer_is_finished_once_at_any_node() {
         "Expired or missing OAuth state",
     );
 
-    // A device asks until somebody has agreed.
+    // The device flow polls until the user approves.
     let mut device = role;
     device["callback_mode"] = json!("device");
     root.post("auth/oidc/role/device", device.clone())

@@ -1,4 +1,4 @@
-//! How many versions are kept, and for how long.
+//! Version retention in KV version 2: `max_versions` and `delete_version_after`.
 
 use conclave_testkit::{PATIENCE, TestCluster, eventually, setec::Setec, vault::Vault};
 use serde_json::{Value, json};
@@ -25,7 +25,7 @@ async fn versions_are_kept_as_their_users_want() {
         r#"{"errors":[]}"#
     );
 
-    // Of the rules of a secret and of the store, the greater number counts.
+    // The greater of the secret's and the mount's `max_versions` applies.
     vault
         .post("secret/metadata/ten", json!({"max_versions": 2}))
         .await
@@ -45,7 +45,7 @@ async fn versions_are_kept_as_their_users_want() {
         .await
         .expect(204);
 
-    // What setec's users stored is not destroyed by a write through this API.
+    // A write through the Vault API does not destroy versions stored through the setec API.
     let setec = Setec::administrator(&cluster);
     for number in 0..12 {
         setec.put("all", format!("{number}").as_bytes()).await;

@@ -1,4 +1,4 @@
-//! Logins by Kubernetes' service accounts, with a cluster's API on loopback that the test plays itself.
+//! The Kubernetes auth method, with a mock API server on loopback.
 
 use conclave_testkit::{
     TestCluster,
@@ -23,7 +23,7 @@ fn claims(namespace: &str, name: &str) -> Value {
     })
 }
 
-/// Answers as a cluster's API does, for whoever asks as its reviewer.
+/// The mock API server's response. It requires the reviewer's token.
 fn api(question: &Question, deleted: &Mutex<Vec<String>>) -> Reply {
     if question.authorization != "Bearer reviewer" {
         return Reply::with(401, json!({"kind": "Status", "status": "Failure", "code": 401}));
@@ -139,11 +139,12 @@ async fn service_accounts_log_in_as_their_cluster_confirms_them() {
     refused(&login(0, "web", "a.b.c").await, 403, "malformed");
     let none = signer.sign_with(&json!({"alg": "none"}), &claims("live", "web").to_string());
     refused(&login(0, "web", &none).await, 403, "unexpected algorithm");
-    // What was deleted there is nobody here from now on, whatever its JWT says of its end.
+    // A deleted service account cannot log in, even if its JWT has not expired.
     deleted.lock().expect("a lock").push(web.clone());
     refused(&login(1, "web", &web).await, 403, "permission denied");
 
-    // The cluster's keys decide as well where they are known, and alone where nothing else is.
+    // If `pem_keys` are configured, the JWT's signature is verified too. They are sufficient without an API
+    // server.
     let mut with_keys = config;
     with_keys["pem_keys"] = json!([Signer::new("another").pem()]);
     root.post("auth/kubernetes/config", with_keys).await.expect(204);
@@ -156,7 +157,7 @@ async fn service_accounts_log_in_as_their_cluster_confirms_them() {
     login(2, "web", &fresh).await.expect(200);
     assert_eq!(kubernetes.asked(), asked);
 
-    // Where nobody answers any more, that is the cluster's fault.
+    // An unreachable API server is reported as an upstream failure.
     let gone = json!({"kubernetes_host": kubernetes.url, "kubernetes_ca_cert": kubernetes.authority});
     root.post("auth/kubernetes/config", gone).await.expect(204);
     drop(kubernetes);

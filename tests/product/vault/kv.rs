@@ -1,4 +1,4 @@
-//! Stores beside setec's: of version 1, and of version 2 once they are turned into it.
+//! KV version 1 mounts, and their upgrade to version 2.
 
 use conclave_testkit::{
     TestCluster,
@@ -22,7 +22,7 @@ async fn a_store_without_versions_gets_them() {
     lists(&vault, "team/kv").await;
     rights(&vault).await;
 
-    // It is a store of its own, of which nobody else hears.
+    // The mount is separate from the default mount, so other APIs do not see its secrets.
     vault.put("app/db", json!({"in": "setec's store"})).await;
     let setec = Setec::administrator(&cluster);
     setec.json("get", json!({"Name": "app/api"})).await.expect(404);
@@ -43,7 +43,7 @@ async fn a_store_without_versions_gets_them() {
     lists(&vault, "team/kv/metadata").await;
     details(&vault).await;
 
-    // New keys seal it anew, and another leader has it too.
+    // Its secrets survive a key rotation and a failover.
     cluster.succeed(&["seal", "rotate", "--after-leak", "--wait"]);
     let leader = cluster.leader().await;
     cluster.kill(leader).await;
@@ -55,7 +55,7 @@ async fn a_store_without_versions_gets_them() {
     assert_eq!(page["keys"], json!(["app/api"]));
 }
 
-/// What the document shows.
+/// The examples in the KV version 1 API documentation.
 #[tokio::test]
 async fn the_documented_version_1_examples_work() {
     let (_cluster, vault) = &start(1).await;
@@ -84,7 +84,7 @@ async fn the_documented_version_1_examples_work() {
         r#"{"errors":[]}"#
     );
 
-    // `secret/` has versions, and says so.
+    // `secret/` is a version 2 mount, and the response says so.
     for (method, path) in [
         ("GET", "secret/foo"),
         ("POST", "secret/foo"),
@@ -119,7 +119,7 @@ async fn version_1_stores_any_object_at_any_name() {
             (&object, &json!(seconds))
         );
     }
-    // Names that would be something else with versions.
+    // Names that would be routes in version 2.
     for name in ["data/a", "config", "metadata"] {
         let path = format!("team/kv/{name}");
         vault.post(&path, json!({"at": name})).await.expect(204);
@@ -155,7 +155,7 @@ async fn invalid_version_1_writes_change_nothing() {
     vault.delete("team/kv/there").await.expect(204);
 }
 
-/// Lists, scans and pages, below a path at which they are had. Leaves three secrets.
+/// Tests list, scan and pagination below `path`. Leaves three secrets.
 async fn lists(vault: &Vault, path: &str) {
     if path == "team/kv" {
         for name in ["app/api", "app/db/one", "zone"] {
@@ -191,7 +191,7 @@ async fn lists(vault: &Vault, path: &str) {
         .expect(400);
 }
 
-/// Making a secret is not changing one, and listing a folder is not scanning it.
+/// Checks that `create` does not imply `update`, and `list` does not imply `scan`.
 async fn rights(vault: &Vault) {
     let text = r#"
         path "team/kv/new/*" { capabilities = ["create", "list"] }
@@ -212,7 +212,7 @@ async fn rights(vault: &Vault) {
     vault.delete("team/kv/new/a").await.expect(204);
 }
 
-/// What was written before is a version, and what that replaced is gone.
+/// Upgrades the mount. The current value becomes a version, and overwritten values are gone.
 async fn versioned(vault: &Vault) {
     vault.post("team/kv/app/api", json!({"n": 0})).await.expect(204);
     vault.post("team/kv/app/api", json!({"n": 1})).await.expect(204);
@@ -227,7 +227,7 @@ async fn versioned(vault: &Vault) {
     let former = format!("team/kv/data/app/api?version={}", version - 1);
     vault.get(&former).await.expect(404);
 
-    // From now on former versions stay.
+    // From now on, old versions are retained.
     let next = json!({"data": {"n": 2}, "options": {"cas": version}});
     vault.post("team/kv/data/app/api", next.clone()).await.expect(200);
     vault.post("team/kv/data/app/api", next).await.expect(400);
@@ -245,7 +245,7 @@ async fn versioned(vault: &Vault) {
         .expect(400);
 }
 
-/// Metadata with its own check-and-set, and lists with all of it.
+/// Tests check-and-set on metadata, and detailed lists.
 async fn details(vault: &Vault) {
     let path = "team/kv/metadata/zone";
     let said = |cas: i64| json!({"metadata_cas": cas, "custom_metadata": {"owner": "a"}});

@@ -1,4 +1,4 @@
-//! `sys/leases/`: what was lent, by ids that say how it was asked for.
+//! `sys/leases/`: listing, lookup and revocation. A lease ID starts with the path that created the lease.
 
 use conclave_testkit::{TestCluster, setec::send, vault::Vault};
 use serde_json::{Value, json};
@@ -51,7 +51,7 @@ async fn leases_are_listed_shown_and_revoked_at_every_node() {
         .await
         .expect(404);
 
-    // The policy `default` lets everybody look at leases whose id they know, and at no list of them.
+    // The `default` policy can look up a lease by its ID, but cannot list leases.
     let ids: Vec<String> = names
         .iter()
         .map(|name| format!("auth/people/login/ada/{name}"))
@@ -83,7 +83,7 @@ async fn leases_are_listed_shown_and_revoked_at_every_node() {
         .await
         .expect(403);
 
-    // By the id in the path, as old clients do it; then all that begin so.
+    // Revoke with the ID in the path, as old clients do, and then by prefix.
     root.post(&format!("sys/leases/revoke/{}", ids[0]), json!({}))
         .await
         .expect(204);
@@ -98,7 +98,7 @@ async fn leases_are_listed_shown_and_revoked_at_every_node() {
         .await
         .expect(204);
     assert!(!lives(&below_third, 1).await);
-    // Who comes again is let in, and may log out all of them too.
+    // The user can log in again, and can revoke the whole prefix too.
     let (again, another) = (log_in(1).await, log_in(2).await);
     again
         .post("sys/leases/revoke-prefix/auth/people/login", json!({}))
@@ -110,7 +110,7 @@ async fn leases_are_listed_shown_and_revoked_at_every_node() {
             assert_eq!(lives(holder, node).await, is_living);
         }
     }
-    // Whoever is among them ends last.
+    // If the caller's own token is below the prefix, it is revoked last.
     let (child, _) = below.create(json!({"ttl": "1h"})).await;
     child
         .post("sys/revoke-force/auth/token", json!({}))

@@ -1,4 +1,5 @@
-//! Vault's API against real nodes: by its own clients, beside other APIs, and with requests that are wrong.
+//! The Vault API on real nodes: with Vault's own clients, together with the other APIs, and with invalid
+//! requests.
 
 mod approle;
 mod beside_others;

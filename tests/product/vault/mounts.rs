@@ -1,4 +1,4 @@
-//! Mounts and namespaces, made at one node and there at the next.
+//! Mounts and namespaces. A change on one node is immediately visible on the others.
 
 use conclave_testkit::{
     TestCluster,
@@ -7,7 +7,7 @@ use conclave_testkit::{
 };
 use serde_json::{Value, json};
 
-/// What an answer complains about.
+/// The error messages in a response.
 fn errors(answer: &Answer) -> String {
     answer.json()["errors"].to_string()
 }
@@ -23,7 +23,7 @@ async fn what_is_mounted_at_one_node_is_there_at_the_next() {
     let root = Vault::root(&cluster);
     let (one, two, three) = (root.at(0), root.at(1), root.at(2));
 
-    // From the start there is what OpenBao has, and setec's store.
+    // A new cluster has OpenBao's built-in mounts and the default mount.
     let all = one.get("sys/mounts").await.expect(200).json();
     for path in ["secret/", "cubbyhole/", "identity/", "sys/"] {
         assert_eq!(all["data"][path], all[path], "{path}");
@@ -43,10 +43,10 @@ async fn what_is_mounted_at_one_node_is_there_at_the_next() {
         .expect(200);
     let read = three.get("apps/web/data/db").await.expect(200).json();
     assert_eq!(read["data"]["data"]["a"], "b");
-    // It is a store of its own.
+    // The new mount has its own secrets.
     three.get("secret/data/db").await.expect(404);
 
-    // Nothing lies under another.
+    // Mounts cannot be nested.
     for (path, said) in [
         ("apps/web", "path is already in use at apps/web/"),
         ("apps", "path is already in use at apps/web/"),
@@ -70,7 +70,7 @@ async fn what_is_mounted_at_one_node_is_there_at_the_next() {
         assert!(errors(&refused).contains(&said), "{}", refused.text());
     }
 
-    // Tuned, moved, and asked how that went.
+    // Tune the mount, move it, and read the move's status.
     two.post(
         "sys/mounts/apps/web/tune",
         json!({"description": "theirs", "default_lease_ttl": "1h"}),
@@ -101,7 +101,7 @@ async fn what_is_mounted_at_one_node_is_there_at_the_next() {
     );
     one.get("apps/web/data/db").await.expect(404);
 
-    // Disabled, it is gone for all, and comes back with all that it had.
+    // A disabled mount is gone on every node, and can be restored with all its data.
     one.delete("sys/mounts/shop").await.expect(204);
     two.get("shop/data/db").await.expect(404);
     two.delete("sys/mounts/shop").await.expect(204);
@@ -114,7 +114,7 @@ async fn what_is_mounted_at_one_node_is_there_at_the_next() {
         serde_json::from_str(&cluster.succeed(&["--json", "mount", "removed"])).expect("JSON");
     assert_eq!(removed["mounts"][0]["path"], "shop/");
     let accessor = removed["mounts"][0]["accessor"].as_str().expect("an accessor");
-    // Not while something else lies there.
+    // A restore fails while another mount has the path.
     let refused = cluster.run(&["mount", "restore", accessor]);
     let said = String::from_utf8_lossy(&refused.stderr);
     assert!(
@@ -128,7 +128,7 @@ async fn what_is_mounted_at_one_node_is_there_at_the_next() {
         "b"
     );
 
-    // By the path where several lay the latest comes back.
+    // If several mounts had the path, the latest is restored.
     one.delete("sys/mounts/shop").await.expect(204);
     cluster.succeed(&["mount", "restore", "shop"]);
     two.get("shop/data/db").await.expect(200);
@@ -136,7 +136,7 @@ async fn what_is_mounted_at_one_node_is_there_at_the_next() {
     let said = String::from_utf8_lossy(&refused.stderr);
     assert!(said.contains("no such mount can be restored"), "{said}");
 
-    // Disabling the store that is setec's too only ends the sharing.
+    // Disabling the default mount only removes it from the Vault API.
     root.put("shared", json!({"a": "b"})).await;
     one.delete("sys/mounts/secret").await.expect(204);
     two.get("secret/data/shared").await.expect(404);
@@ -187,7 +187,7 @@ async fn a_namespace_has_mounts_and_secrets_of_its_own() {
     let scanned = two.get("sys/namespaces?scan=true").await.expect(200).json();
     assert_eq!(scanned["data"]["keys"], json!(["team/", "team/app/"]));
 
-    // In the header, in the path, and both mixed: all are the same place.
+    // The namespace may be in the header, in the path, or split between both.
     let wanted = json!({"type": "kv-v2"});
     within(&one, "team/app", "POST", "sys/mounts/kv", wanted)
         .await
@@ -205,7 +205,7 @@ async fn a_namespace_has_mounts_and_secrets_of_its_own() {
         within(node, "team/app", "GET", "kv/data/db", nothing())
             .await
             .expect(200);
-        // One that is wrong, or named twice.
+        // An unknown namespace, or one that is named twice.
         for wrong in ["nowhere", "team/nowhere", "app"] {
             let refused = within(node, wrong, "GET", "kv/data/db", nothing())
                 .await
@@ -220,7 +220,7 @@ async fn a_namespace_has_mounts_and_secrets_of_its_own() {
             .await
             .expect(404);
         node.get("kv/data/db").await.expect(404);
-        // `secret/` is the root's alone.
+        // Only the root namespace has `secret/`.
         within(node, "team", "GET", "secret/data/db", nothing())
             .await
             .expect(404);
@@ -244,7 +244,7 @@ async fn a_namespace_has_mounts_and_secrets_of_its_own() {
         .expect(400);
     assert!(errors(&refused).contains("existing mount at team/"));
 
-    // Deleted and made anew it has nothing of the former.
+    // A recreated namespace has none of the old one's data.
     let refused = one.delete("sys/namespaces/team").await.expect(400);
     assert!(errors(&refused).contains("child namespaces"));
     two.delete("team/sys/namespaces/app").await.expect(200);
@@ -282,12 +282,12 @@ async fn whoever_logged_in_where_nothing_is_any_more_is_logged_out() {
     here.get(own).await.expect(200);
     there.get(&format!("team/{own}")).await.expect(200);
 
-    // Not by the path of stores, which wants less.
+    // `sys/mounts`, which needs fewer capabilities, cannot disable an auth method.
     two.delete("sys/mounts/auth/people").await.expect(400);
     two.delete("sys/auth/people").await.expect(204);
     here.get(own).await.expect(403);
     there.get(&format!("team/{own}")).await.expect(200);
-    // Users come back, and who had logged in does not.
+    // A restore brings back the users, but not their tokens.
     cluster.succeed(&["mount", "restore", "auth/people"]);
     here.get(own).await.expect(403);
     let again = two.post("auth/people/login/ada", json!({"password": "correct horse"}));

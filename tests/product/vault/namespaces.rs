@@ -1,4 +1,4 @@
-//! Tokens and policies of a namespace: they hold there and below, and nowhere else.
+//! Tokens and policies in namespaces. They apply in their namespace and its children, and nowhere else.
 
 use conclave_testkit::{TestCluster, setec::send, vault::Vault};
 use serde_json::json;
@@ -22,7 +22,7 @@ async fn a_token_works_in_its_namespace_and_below_it() {
             .await
             .expect(204);
     }
-    // Paths of a policy begin in its namespace, and those below lie below.
+    // A policy's paths are relative to its namespace, and can reach child namespaces.
     let text = r#"path "kv/*" { capabilities = ["read"] } path "app/kv/*" { capabilities = ["read"] }"#;
     root.post("team/sys/policies/acl/reader", json!({ "policy": text }))
         .await
@@ -46,7 +46,7 @@ async fn a_token_works_in_its_namespace_and_below_it() {
             ("team/sys/mounts", 403),
             ("kv/a", 403),
             ("other/kv/a", 403),
-            // What is about a token is done where it lies.
+            // Requests about the token itself run in the token's namespace.
             ("auth/token/lookup-self", 200),
             ("other/auth/token/lookup-self", 200),
             ("auth/token/accessors", 403),
@@ -60,7 +60,7 @@ async fn a_token_works_in_its_namespace_and_below_it() {
         let read = send(within).await.expect(200).json();
         assert_eq!(read["data"]["in"], "team/app/");
     }
-    // It says where it lies, as OpenBao's do: programs that know only the token need not say it.
+    // As in OpenBao, the token contains its namespace ID, so a client need not send the namespace.
     let described = root.get("sys/namespaces/team").await.expect(200).json();
     let id = described["data"]["id"].as_str().expect("an id");
     assert!(
@@ -112,7 +112,7 @@ async fn a_token_works_in_its_namespace_and_below_it() {
     short.get("team/auth/token/lookup-self").await.expect(403);
     another.get("auth/token/lookup-self").await.expect(200);
 
-    // Its accessor says nothing elsewhere, and it ends with its namespace.
+    // The accessor is unknown in other namespaces, and the token is revoked with its namespace.
     root.post("auth/token/lookup-accessor", accessor.clone())
         .await
         .expect(400);

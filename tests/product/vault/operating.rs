@@ -1,10 +1,10 @@
-//! Members, snapshots and leadership by Vault's API, as people operate a cluster with Vault's command.
+//! The operator routes of the Vault API: Raft members, snapshots and leadership.
 
 use conclave_testkit::{PATIENCE, TestCluster, eventually, setec::send, vault::Vault};
 use serde_json::{Value, json};
 use std::fs;
 
-/// What only operators may ask, and whether it wants `sudo`.
+/// The operator routes, and whether each requires `sudo`.
 const PATHS: [(&str, &str, bool); 21] = [
     ("GET", "sys/ha-status", false),
     ("POST", "sys/step-down", true),
@@ -72,7 +72,7 @@ async fn only_operators_may(root: &Vault) {
         if wants_sudo {
             send(no_sudo.request(method, path)).await.expect(403);
         }
-        // Whoever may do everything in a namespace has no cluster.
+        // Full access to a child namespace does not include cluster operations.
         if path != "sys/version-history" {
             let refused = send(of_team.request(method, &format!("team/{path}"))).await;
             assert!(
@@ -83,7 +83,7 @@ async fn only_operators_may(root: &Vault) {
     }
 }
 
-/// The token has one use, which lets it do that and no more.
+/// Steps down with a single-use token, which must be enough for that and nothing more.
 async fn leadership_moves(cluster: &TestCluster, root: &Vault) {
     let text = r#"path "sys/step-down" { capabilities = ["update", "sudo"] }"#;
     root.policy("steps-down", text).await;
@@ -132,7 +132,7 @@ async fn every_node_tells_the_same(cluster: &TestCluster, root: &Vault) {
     }
 }
 
-/// The members' names, as `vault operator raft list-peers` has them.
+/// The members' names, as `vault operator raft list-peers` shows them.
 async fn members(vault: &Vault) -> Vec<String> {
     let listed = vault
         .get("sys/storage/raft/configuration")
@@ -249,7 +249,7 @@ async fn a_member_is_removed(cluster: &mut TestCluster, root: &Vault) {
     cluster.kill(gone).await;
 }
 
-/// What was saved becomes a cluster by the commands that restoring by HTTP is refused with.
+/// A restore over HTTP is rejected with instructions. Checks that those commands restore the snapshot.
 async fn restored(cluster: &mut TestCluster, snapshot: &[u8]) {
     let root = Vault::root(cluster).at(cluster.leader().await);
     let (clerk, _) = root.create(json!({"policies": ["no-sudo"]})).await;

@@ -1,4 +1,4 @@
-//! Somebody with a PGP key, for whom nodes encrypt what nobody else is to read.
+//! The holder of a PGP key, who decrypts the unseal keys and root tokens that nodes encrypt to it.
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use pgp::{
@@ -16,7 +16,7 @@ use std::{
 use tempfile::TempDir;
 
 pub struct PgpHolder {
-    /// The public key, in base64 with line breaks as programs write it.
+    /// The public key, in base64 with line breaks as tools export it.
     pub exported: String,
     pub fingerprint: String,
     private: Private,
@@ -24,7 +24,7 @@ pub struct PgpHolder {
 
 enum Private {
     Here(Box<SignedSecretKey>),
-    /// Where GnuPG keeps it.
+    /// GnuPG's home directory, which has the private key.
     GnuPg(TempDir),
 }
 
@@ -51,7 +51,7 @@ impl PgpHolder {
         }
     }
 
-    /// The same with GnuPG's key, which most people have. `None`: it is not installed.
+    /// A holder with GnuPG's default key type. Returns `None` if GnuPG is not installed.
     pub fn with_gpg(name: &str) -> Option<Self> {
         let home = tempfile::tempdir().expect("a folder");
         Command::new("gpg").arg("--version").output().ok()?;
@@ -67,7 +67,7 @@ impl PgpHolder {
         })
     }
 
-    /// What a node encrypted, which is answered in base64.
+    /// Decrypts a base64 message from a node.
     pub fn read(&self, encrypted: &str) -> String {
         let encrypted = STANDARD.decode(encrypted).expect("base64");
         let text = match &self.private {
@@ -92,7 +92,7 @@ impl PgpHolder {
 impl Drop for PgpHolder {
     fn drop(&mut self) {
         if let Private::GnuPg(home) = &self.private {
-            // Its agent would go on for a while.
+            // Stop gpg-agent, which would otherwise keep running.
             let stopping = Command::new("gpgconf")
                 .args(["--kill", "all"])
                 .env("GNUPGHOME", home.path())

@@ -1,4 +1,4 @@
-//! Policies as administrators and Terraform see them, and what a restore makes of them.
+//! Managing ACL policies, and their survival of a restore.
 
 use conclave_testkit::{
     TestCluster,
@@ -35,7 +35,7 @@ async fn policies_are_written_read_listed_and_deleted() {
     root.delete("sys/policies/acl/app").await.expect(204);
     root.get("sys/policies/acl/app").await.expect(404);
 
-    // Who changed what is recorded, and nothing of it is in clear.
+    // Policy changes are audited.
     let log = cluster.succeed(&["--json", "audit", "list", "--limit", "1000"]);
     assert!(log.contains("vault policy team/b"), "{log}");
 }
@@ -48,7 +48,7 @@ async fn an_invalid_policy_request_changes_nothing() {
     root.policy("app", TEXT).await;
     let app = data(root.get("sys/policies/acl/app").await);
 
-    // What is wrong is named with its place, and changes nothing.
+    // A syntax error is reported with its position, and changes nothing.
     let faulty = json!({"policy": "path \"a\" {\n  capabilities = [\"fly\"]\n}"});
     let refused = root.post("sys/policies/acl/app", faulty).await;
     says(&refused, "line 2, column ");
@@ -199,7 +199,7 @@ async fn a_restored_cluster_has_its_policies() {
     let root = Vault::root(&cluster);
     let app = root.get("sys/policies/acl/app").await.expect(200).json();
     assert_eq!(app["data"]["policy"], TEXT);
-    // It is sealed for its revision, which goes on.
+    // The policy's encryption is bound to its revision, which must continue after the restore.
     root.policy("app", "path \"a\" {}").await;
 }
 

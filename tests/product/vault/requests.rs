@@ -1,4 +1,5 @@
-//! Requests that are wrong: the reference's status and shape, a message that names the field, and nothing half-written.
+//! Invalid Vault API requests. Each gets Vault's status and error format with a message that names the field,
+//! and changes nothing.
 
 use conclave_testkit::{
     TestCluster, raw,
@@ -107,7 +108,7 @@ async fn who_cannot_be_served_now_is_told_when_to_come_again() {
     for answer in refused {
         assert!(answer.status == 429 && is_told(answer), "{}", answer.text());
     }
-    // Others are not hurt.
+    // Other callers are unaffected.
     vault.fields("there").await;
 
     for node in [1, 2] {
@@ -131,7 +132,7 @@ async fn bodies_may_be_as_large_as_vault_takes_them() {
     let write = vault.request("POST", "secret/data/large").body(body);
     send(write).await.expect(200);
     assert_eq!(vault.fields("large").await, (json!({"a": "large"}), 1));
-    // Whoever asks first need not send it to hear that it is too much.
+    // With `Expect: 100-continue`, the client is rejected before it sends the body.
     let (token, bytes) = (vault.token(), MOST_BYTES + 1);
     let request = format!(
         "POST /v1/secret/data/large HTTP/1.1\r\nHost: localhost\r\nX-Vault-Token: {token}\r\n\
@@ -222,7 +223,7 @@ async fn versions(vault: &Vault) {
             400,
             "versions: ",
         );
-        // Nobody has these.
+        // Versions that do not exist.
         let unknown = json!({"versions": [0, -1, 2, 4_294_967_296_u64]});
         vault.post(&path, unknown).await.expect(204);
         vault
@@ -246,7 +247,7 @@ async fn paths(vault: &Vault) {
         404,
         "no handler for route",
     );
-    // Slashes too many lead to the same secret, and an encoded one is a slash.
+    // Repeated slashes resolve to the same secret, and an encoded slash is a slash.
     vault.put("deep/er", json!({"c": "d"})).await;
     for path in ["deep//er", "deep%2Fer", "/deep%2F/er"] {
         assert_eq!(vault.fields(path).await.0, json!({"c": "d"}), "{path}");
@@ -257,14 +258,14 @@ async fn paths(vault: &Vault) {
         400,
         "control character",
     );
-    // What has forgotten `data/` is told so.
+    // A path without `data/` gets a hint.
     let lost = vault.get("secret/there").await.expect(404).json();
     assert!(
         lost["warnings"][0]
             .as_str()
             .is_some_and(|warning| warning.starts_with("Invalid path for a versioned K/V secrets engine"))
     );
-    // A leaf has nothing below it, by either way to ask.
+    // Listing a secret finds nothing, with either form of list request.
     vault.get("secret/metadata/there?list=true").await.expect(404);
     let listed = send(vault.request("LIST", "secret/metadata/there")).await;
     assert_eq!(listed.expect(404).text(), r#"{"errors":[]}"#);
@@ -275,7 +276,7 @@ async fn paths(vault: &Vault) {
     );
 }
 
-/// HTTP clients tidy them away before they ask.
+/// Sends paths with dot segments as raw bytes, because HTTP clients would normalize them.
 async fn untidy_paths(cluster: &TestCluster, vault: &Vault) {
     for (path, tidy) in [
         ("secret/data/deep/../there", "secret/data/there"),
@@ -283,7 +284,7 @@ async fn untidy_paths(cluster: &TestCluster, vault: &Vault) {
             "secret/./data/../data/there?version=1",
             "secret/data/there?version=1",
         ),
-        // It leads out of no API.
+        // Dot segments cannot reach another API without a redirect.
         ("../api/get", "api/get"),
     ] {
         let token = vault.token();
@@ -297,7 +298,7 @@ async fn untidy_paths(cluster: &TestCluster, vault: &Vault) {
     }
 }
 
-/// A value that nobody is sent is not recorded as disclosed.
+/// HEAD is rejected, because it would be audited as a read although no value is sent.
 async fn heads(vault: &Vault) {
     for path in ["secret/data/there", "secret/subkeys/there"] {
         send(vault.request("HEAD", path)).await.expect(405);
@@ -339,7 +340,7 @@ async fn patches(vault: &Vault) {
     );
 }
 
-/// Who is wrong about the current version hears that first.
+/// A check-and-set mismatch is reported before the deletion.
 async fn patches_of_deleted(vault: &Vault) {
     vault.put("gone", json!({"a": "b"})).await;
     vault.delete("secret/data/gone").await.expect(204);
@@ -368,7 +369,8 @@ async fn tokens(vault: &Vault) {
         "auth/token/lookup-self",
         "secret/config",
     ] {
-        // Callers without a certificate have all rights in this cluster, but not here.
+        // In a dev cluster callers without a certificate have all permissions, but the Vault API still
+        // requires a token.
         says(
             &send(vault.without_token("GET", path)).await,
             403,
@@ -403,7 +405,7 @@ async fn tokens(vault: &Vault) {
     }
 }
 
-/// What clients say beside that changes nothing.
+/// Checks that optional client headers have no effect.
 async fn headers(vault: &Vault) {
     let asked = [
         ("X-Vault-Request", "true"),
@@ -435,7 +437,7 @@ async fn headers(vault: &Vault) {
     assert_eq!(answer["data"]["a"], json!(["root"]));
 }
 
-/// Whatever is answered is JSON and says so, where there is anything.
+/// Checks that every non-empty response body is JSON, with that content type.
 async fn types_of_answers(vault: &Vault) {
     for (method, path, status) in [
         ("GET", "secret/data/there", 200),
@@ -459,7 +461,7 @@ async fn types_of_answers(vault: &Vault) {
     assert_eq!((done.header("content-type"), done.text().as_str()), ("", ""));
 }
 
-/// Who may do anything at a path is told what it is for.
+/// Checks that any capability on a path allows reading its help.
 async fn help(vault: &Vault) {
     let said = async |path: &str| {
         let help = vault.get(path).await.expect(200).json();
@@ -510,7 +512,7 @@ async fn help(vault: &Vault) {
     assert_eq!(own, &json!(["read"]));
 }
 
-/// Checks status, shape and words.
+/// Asserts the status, the error format and the message.
 #[track_caller]
 fn says(answer: &Answer, status: u16, words: &str) {
     assert_eq!(answer.status, status, "{}", answer.text());

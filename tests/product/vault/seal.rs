@@ -1,5 +1,5 @@
-//! The seal, as Vault's users know it: a cluster's first keys, shares that open a node, another seal key, and a root token for
-//! people who have enough shares. What strangers send gets in nobody's way.
+//! The Shamir seal through the Vault API: init, seal, unseal, rekey and generate-root. Unauthenticated
+//! requests cannot disrupt these.
 
 use super::pgp_holder::PgpHolder;
 use base64::{
@@ -19,10 +19,11 @@ async fn people_open_nodes_with_shares_and_replace_them() {
     let cluster = TestCluster::builder()
         .nodes(3)
         .sealed_by_shares()
-        // Only the node at which shares are guessed: the others get an expired token many times, which counts too.
+        // Limit only the node on which unseal keys are guessed. The others get an expired token many times,
+        // which also counts.
         .environment_of(0, "CONCLAVE_LIMITS__UNKNOWN_KEYS_PER_S_PER_SOURCE", "1")
         .launch();
-    // Nobody has a token yet.
+    // No token exists yet.
     let stranger = Vault::holding(&cluster, "");
     nothing_is_there(&cluster, &stranger).await;
     let (keys, root) = initialised_once(&cluster, &stranger).await;
@@ -41,13 +42,13 @@ async fn people_open_nodes_with_shares_and_replace_them() {
     let keys = replaced_once_they_came_back(&root.at(2), &keys).await;
     data_keys(&root).await;
 
-    // What was begun at one node holds at all.
+    // A change made through one node applies to all.
     root.at(0).post("sys/seal", json!({})).await.expect(204);
     open(&stranger.at(0), &keys).await;
     assert_eq!(root.at(0).fields("app").await.0, json!({"a": "b"}));
 }
 
-/// Each node says so, whoever asks, and refuses what cannot be.
+/// Checks that every node reports that it is uninitialized, and rejects invalid requests.
 async fn nothing_is_there(cluster: &TestCluster, stranger: &Vault) {
     for node in 0..cluster.len() {
         let node = stranger.at(node);
@@ -102,8 +103,8 @@ async fn nothing_is_there(cluster: &TestCluster, stranger: &Vault) {
     }
 }
 
-/// Two nodes are asked at once: one gives out shares, the other says that it is done. Each share is for one person, who alone
-/// can read it, and so is the root token.
+/// Initializes through two nodes concurrently: one returns the unseal keys, and the other reports that it is
+/// already done. Each key and the root token are encrypted to a PGP key.
 async fn initialised_once(cluster: &TestCluster, stranger: &Vault) -> (Vec<String>, String) {
     let mut people = ["ann", "ben", "cem", "dag", "eve"].map(PgpHolder::new);
     match PgpHolder::with_gpg("ann") {
@@ -134,7 +135,7 @@ async fn initialised_once(cluster: &TestCluster, stranger: &Vault) -> (Vec<Strin
         given_out.extend(answers.into_iter().filter(|answer| answer.status == 200));
         match (given_out.len(), refused) {
             (1, 1..) => Ok(()),
-            // A cluster that has just formed cannot tell yet.
+            // A cluster that has just formed may not know yet.
             _ => Err(said),
         }
     })
@@ -167,7 +168,7 @@ async fn initialised_once(cluster: &TestCluster, stranger: &Vault) -> (Vec<Strin
     (keys, token)
 }
 
-/// The shares that each of these people reads in an answer.
+/// Decrypts each holder's unseal key in a response.
 fn read_by(people: &[PgpHolder], made: &Value) -> Vec<String> {
     let (digits, base64) = (texts(&made["keys"]), texts(&made["keys_base64"]));
     assert_eq!((digits.len(), base64.len()), (people.len(), people.len()));
@@ -190,7 +191,7 @@ async fn a_node_opens_with_three_shares(node: &Vault, keys: &[String]) {
     for (wrong, reason) in [
         (json!({"key": keys[0]}), "entered already"),
         (json!({"key": keys[0][2..]}), "has 33 bytes, this has 32"),
-        // As a share of another cluster looks.
+        // An unseal key of another cluster would look like this.
         (json!({"key": "07".repeat(33)}), "no share of the present"),
         (
             json!({"key": "no key"}),
@@ -202,12 +203,12 @@ async fn a_node_opens_with_three_shares(node: &Vault, keys: &[String]) {
     ] {
         says(&ask(node, "sys/unseal", wrong).await, 400, reason);
     }
-    // None of these changed anything.
+    // None of these changed the progress.
     let base64 = STANDARD.encode(bytes_of(&keys[4]));
     assert_eq!(progress(json!({ "key": base64 })).await, (2, nonce));
     assert_eq!(progress(json!({"reset": true})).await, (0, String::new()));
     open(node, keys).await;
-    // Whoever comes late hears how it stands.
+    // A key that arrives after the unseal just gets the status.
     open(node, &keys[4..]).await;
     says(
         &ask(node, "sys/unseal", json!({"reset": true})).await,
@@ -216,7 +217,7 @@ async fn a_node_opens_with_three_shares(node: &Vault, keys: &[String]) {
     );
 }
 
-/// Wrong shares are slowed down. A right one counts all the same, though it comes from the same address.
+/// Wrong unseal keys are rate-limited, but a correct one from the same address is still accepted.
 async fn whoever_guesses_keeps_nobody_out(root: &Vault, keys: &[String]) {
     root.post("sys/seal", json!({})).await.expect(204);
     let guess = json!({"key": "07".repeat(33)});
@@ -247,7 +248,7 @@ async fn closing_wants_sudo_and_concerns_one_node(cluster: &TestCluster, root: &
         503,
         "Vault is sealed",
     );
-    // It still leads, and the others serve.
+    // The sealed node is still the leader, and the others keep serving.
     let other = root.at((closed + 1) % cluster.len());
     assert_eq!(other.fields("app").await.0, json!({"a": "b"}));
     open(&root.at(closed), keys).await;
@@ -261,7 +262,8 @@ async fn a_root_token_for_enough_shares(root: &Vault, keys: &[String]) {
         (&json!(false), &json!(3), &json!(26))
     );
     let path = "sys/generate-root/attempt";
-    // Clients send their token with everything: one that ended, or allows nothing here, keeps nobody's share out.
+    // Clients send their token with every request. An expired or unprivileged token must not block an unseal
+    // key.
     let (clerk, _) = root.create(json!({"policies": ["default"]})).await;
     let share_holders = [root.with("s.ended"), clerk, root.with("")];
     for holder in &share_holders {
@@ -289,7 +291,7 @@ async fn a_root_token_for_enough_shares(root: &Vault, keys: &[String]) {
     let both = json!({"pgp_key": ann.exported, "otp": "BMjzW3wAsEzINXCM05Wbas3u9zSl"});
     says(&root.post(path, both).await, 400, "not both");
 
-    // The second as hvac and Vault's later releases have it, at OpenBao's later path.
+    // The second uses OpenBao's newer path and a client-supplied OTP, as hvac does.
     for (path, otp) in [
         ("sys/generate-root", None),
         ("sys/generate-root-token", Some("BMjzW3wAsEzINXCM05Wbas3u9zSl")),
@@ -337,7 +339,7 @@ async fn a_root_token_for_enough_shares(root: &Vault, keys: &[String]) {
         assert_eq!(read(root, &attempt).await["started"], false);
     }
 
-    // For one person's PGP key.
+    // Encrypt the root token to a PGP key.
     let begun = root.post(path, json!({"pgp_key": ann.exported})).await;
     let begun = begun.expect(200).json();
     assert_eq!(
@@ -361,7 +363,7 @@ async fn a_root_token_for_enough_shares(root: &Vault, keys: &[String]) {
     assert_eq!(read(root, path).await["started"], false);
 }
 
-/// Answers the new shares, which open nodes at once; the former ones do not any more.
+/// Rekeys and returns the new unseal keys. They work immediately, and the old ones stop working.
 async fn replaced(root: &Vault, keys: &[String]) -> Vec<String> {
     let (init, update) = ("sys/rekey/init", "sys/rekey/update");
     let wanted = json!({"secret_shares": 3, "secret_threshold": 2});
@@ -423,7 +425,8 @@ async fn replaced(root: &Vault, keys: &[String]) -> Vec<String> {
     new
 }
 
-/// The same by OpenBao's later paths, where the new shares are for five people, and count only once they came back.
+/// Rekeys through OpenBao's newer paths, for five PGP keys and with verification. The new keys take effect
+/// only once verified.
 async fn replaced_once_they_came_back(root: &Vault, keys: &[String]) -> Vec<String> {
     let people = ["ann", "ben", "cem", "dag", "eve"].map(PgpHolder::new);
     let fingerprints = json!(people.each_ref().map(|holder| &holder.fingerprint));
@@ -463,7 +466,7 @@ async fn replaced_once_they_came_back(root: &Vault, keys: &[String]) -> Vec<Stri
     assert_eq!(made["pgp_fingerprints"], fingerprints);
     let new = read_by(&people, &made);
 
-    // Nothing has changed yet, and it can be begun anew.
+    // Nothing has changed yet, and verification can be restarted.
     let restarted = root.delete("sys/rotate/root/verify").await.expect(200).json();
     assert_ne!(restarted["nonce"], made["verification_nonce"]);
     let verify = async |key: &str| {
@@ -554,7 +557,7 @@ async fn a_cluster_with_a_key_file_says_so() {
     assert_eq!(health("").await, 200);
 }
 
-/// Enters shares until the node is open.
+/// Enters unseal keys until the node is unsealed.
 async fn open(node: &Vault, keys: &[String]) {
     let mut status = Value::Null;
     for key in keys {
@@ -570,7 +573,7 @@ async fn open(node: &Vault, keys: &[String]) {
     panic!("it stays sealed: {status}");
 }
 
-/// Without a token, as people have none who only have a share.
+/// Sends a PUT without a token, as a holder of only an unseal key would.
 async fn ask(vault: &Vault, path: &str, body: Value) -> Answer {
     send(vault.without_token("PUT", path).body(body.to_string())).await
 }

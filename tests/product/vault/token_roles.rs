@@ -1,4 +1,4 @@
-//! Roles by which tokens are made, and addresses that tokens are bound to.
+//! Token roles, and tokens that are bound to CIDR ranges.
 
 use conclave_testkit::{TestCluster, setec::send, vault::Vault};
 use serde_json::json;
@@ -17,7 +17,7 @@ async fn a_role_says_what_its_tokens_are() {
         "token_period": "1h", "token_num_uses": 3, "path_suffix": "v1"});
     root.post("auth/token/roles/ci", role).await.expect(204);
 
-    // Others than those of the maker, as the role says.
+    // The role allows policies that the creator lacks.
     let made = maker
         .post("auth/token/create/ci", json!({"policies": ["a"]}))
         .await;
@@ -52,7 +52,7 @@ async fn a_role_says_what_its_tokens_are() {
     let unknown = root.post("auth/token/create/none", json!({})).await.expect(400);
     assert!(unknown.text().contains("unknown role none"));
 
-    // Whose it is, where the role allows that.
+    // The token gets an entity alias only if the role allows it.
     let alias = json!({"entity_alias": "Build-7", "policies": ["a"]});
     let refused = root.post("auth/token/create/ci", alias.clone()).await.expect(400);
     assert!(refused.text().contains("entity_alias: "), "{}", refused.text());
@@ -72,7 +72,7 @@ async fn a_role_says_what_its_tokens_are() {
         .expect(200);
     root.delete("auth/token/roles/ci").await.expect(204);
     root.get("auth/token/roles/ci").await.expect(404);
-    // Nobody says any more how long it may live on.
+    // A token cannot be renewed once its role is deleted.
     root.post("auth/token/renew-accessor", accessor).await.expect(400);
 }
 

@@ -1,4 +1,5 @@
-//! Tokens at every node: what their policies allow, and nothing from the answer on by which they were revoked.
+//! Tokens. On every node a token can do what its policies allow, and nothing once its revocation is
+//! acknowledged.
 
 use conclave_testkit::{PATIENCE, TestCluster, eventually, setec::send, vault::Vault};
 use futures::{
@@ -27,7 +28,7 @@ async fn a_token_does_what_its_policies_say_until_it_is_revoked() {
         root.put(name, json!({"a": "b"})).await;
     }
 
-    // As `vault token create -policy=app` and `vault kv get` do it.
+    // The requests of `vault token create -policy=app` and `vault kv get`.
     let (app, accessor) = root
         .create(json!({"policies": ["app"], "display_name": "ci", "ttl": "1h"}))
         .await;
@@ -43,14 +44,14 @@ async fn a_token_does_what_its_policies_say_until_it_is_revoked() {
             ("LIST", "secret/metadata/app"),
             ("GET", "secret/config"),
             ("LIST", "auth/token/accessors"),
-            // What does not exist looks like what is not allowed.
+            // A missing path looks the same as a denied one.
             ("GET", "nowhere/at/all"),
             ("GET", "auth/token/create"),
         ] {
             let refused = send(app.request(method, path)).await.expect(403);
             assert!(refused.text().contains("permission denied"), "{method} {path}");
         }
-        // Making a secret is another right than changing one.
+        // `create` does not imply `update`.
         let data = json!({"data": {"c": "d"}});
         let new = format!("secret/data/new/{node}");
         app.post(&new, data.clone()).await.expect(200);
@@ -60,7 +61,7 @@ async fn a_token_does_what_its_policies_say_until_it_is_revoked() {
     }
     root.get("nowhere/at/all").await.expect(404);
 
-    // A policy is in force everywhere once it is written.
+    // A policy applies on every node as soon as it is written.
     for node in 0..cluster.len() {
         root.at(node)
             .policy("app", r#"path "secret/data/other" { capabilities = ["read"] }"#)
@@ -76,7 +77,7 @@ async fn a_token_does_what_its_policies_say_until_it_is_revoked() {
         }
     }
 
-    // It outlives the leader, and what is revoked then is revoked everywhere.
+    // The token survives a failover, and a later revocation applies on every node.
     let leader = cluster.leader().await;
     cluster.kill(leader).await;
     cluster.wait_until_another_leads(leader).await;
@@ -108,7 +109,7 @@ async fn a_token_does_what_its_policies_say_until_it_is_revoked() {
         .expect(204);
     app.at(left[1]).get("secret/data/app/db").await.expect(403);
 
-    // Records say who it was, and neither they nor the logs have the token.
+    // Audit entries identify the token by its accessor. Neither they nor the logs contain the token.
     let log = cluster.succeed(&["--json", "audit", "list", "--limit", "1000"]);
     assert!(log.contains(&format!("token:token-ci/{accessor}")), "{log}");
     assert!(!log.contains(app.token()) && !cluster.logs().contains(app.token()));
@@ -171,7 +172,7 @@ async fn a_production_cluster_gets_its_first_token_from_whoever_may_operate_it()
         .grant("uri:operator", &["operate"], &[])
         .start()
         .await;
-    // Who may only operate it does not read secrets by a detour.
+    // `operate` alone cannot get a root token, which could read secrets.
     let operator = cluster.identity("uri:operator");
     let mut command = cluster.command_as(Some(&operator));
     let refused = command.args(["vault", "root-token"]).output().expect("it runs");
@@ -185,7 +186,7 @@ async fn a_production_cluster_gets_its_first_token_from_whoever_may_operate_it()
         (&shown["data"]["ttl"], &shown["data"]["expire_time"]),
         (&json!(0), &json!(null))
     );
-    // What it makes dies with it, also where that has no end.
+    // Its children are revoked with it, even those without an expiry.
     let (child, _) = root.create(json!({})).await;
     let (orphan, _) = root.create(json!({"no_parent": true, "ttl": "1h"})).await;
     assert_eq!(child.fields("a").await.1, 1);
@@ -219,7 +220,7 @@ async fn what_hangs_on_a_token_dies_with_it() {
     for token in [&parent, &child, &grandchild, &orphan, &alone] {
         assert_eq!(reads(token).await, 200);
     }
-    // Alone: what hangs on it lives on.
+    // `revoke-orphan` keeps the token's children valid.
     root.post("auth/token/revoke-orphan", json!({"token": child.token()}))
         .await
         .expect(204);
@@ -247,7 +248,7 @@ async fn of_a_hundred_who_race_for_its_uses_so_many_win() {
     root.policy("app", APP).await;
     root.put("app/db", json!({"a": "b"})).await;
     let (counted, _) = root.create(json!({"policies": ["app"], "num_uses": 5})).await;
-    // What it may not do spends none.
+    // A denied request does not consume a use.
     counted.get("secret/data/other").await.expect(403);
     let reads = (0..100).map(|_| counted.get("secret/data/app/db"));
     let statuses: Vec<u16> = join_all(reads).await.iter().map(|answer| answer.status).collect();
@@ -261,7 +262,7 @@ async fn of_a_hundred_who_race_for_its_uses_so_many_win() {
     let (twice, _) = root.create(json!({"policies": ["app"], "num_uses": 2})).await;
     let shown = twice.get("auth/token/lookup-self").await.expect(200).json();
     assert_eq!(shown["data"]["num_uses"], 1);
-    // The last use does all that the request needs.
+    // The last use is enough for the whole request.
     twice.get("secret/data/app/db").await.expect(200);
     twice.get("auth/token/lookup-self").await.expect(403);
 }
@@ -331,7 +332,7 @@ async fn tokens_are_shown_and_renewed_as_openbao_does_it() {
         let renewed = holder.post(path, body).await.expect(200).json();
         assert_eq!(renewed["auth"]["lease_duration"], seconds, "{path}");
     }
-    // Longer than a token may live.
+    // Longer than the maximum TTL.
     let far = json!({"token": token, "increment": "9999h"});
     let renewed = root.post("auth/token/renew", far).await.expect(200).json();
     assert!(
@@ -398,7 +399,7 @@ async fn wrong_requests_about_tokens_are_told_what_is_wrong() {
         assert!(answer.text().contains(said), "{path}: {}", answer.text());
     }
 
-    // Nobody gives more than it has, unless it may.
+    // A token cannot grant policies that it lacks, unless it has `sudo`.
     let (app, _) = root.create(json!({"policies": ["app"]})).await;
     app.post("auth/token/create", json!({})).await.expect(403);
     let maker = r#"path "auth/token/create" { capabilities = ["update"] }"#;

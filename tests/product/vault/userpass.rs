@@ -1,4 +1,4 @@
-//! People log in by name and password, at any node.
+//! The userpass auth method.
 
 use conclave_testkit::{
     TestCluster,
@@ -64,7 +64,7 @@ async fn people_log_in_by_their_passwords() {
         .expect(200);
     assert_eq!(listed.json()["data"]["keys"], json!(["alice"]));
 
-    // A rule for a name holds for all its spellings, and making somebody is another right than changing them.
+    // A policy rule for a user name covers all its spellings, and `update` does not imply `create`.
     let rules = r#"
         path "auth/userpass/users/*" { capabilities = ["update"] }
         path "auth/userpass/users/alice" { capabilities = ["deny"] }"#;
@@ -76,7 +76,7 @@ async fn people_log_in_by_their_passwords() {
         assert_eq!(refused.status, 403, "{name}");
     }
 
-    // Hashes may be brought along; with another password the former one counts no more.
+    // A password hash can be imported. A new password replaces the old one.
     let hash = "$2b$05$5/qPUbUDOKyBmmWGmvttEuptuXeKRaHvFrds6WWY3rwN5DxpS9NuO";
     root.post("auth/userpass/users/bob", json!({ "password_hash": hash }))
         .await
@@ -90,7 +90,7 @@ async fn people_log_in_by_their_passwords() {
     let answer = log_in(&root, "alice", "another").await.expect(200);
     let holder = root.with(&token(&answer));
 
-    // Nobody keeps by renewing what an administrator took away.
+    // A renewal fails if the user's policies have changed.
     for (policies, status) in [("default", 400), ("app", 200)] {
         let policies = json!({ "token_policies": policies });
         root.post("auth/userpass/users/alice/policies", policies)
@@ -100,7 +100,7 @@ async fn people_log_in_by_their_passwords() {
         assert_eq!(renewed.status, status);
     }
 
-    // Without its user a token is not renewed any more.
+    // A token cannot be renewed once its user is deleted.
     root.delete("auth/userpass/users/alice").await.expect(204);
     log_in(&root, "alice", "another").await.expect(400);
     holder.get("secret/data/app").await.expect(200);
@@ -152,7 +152,7 @@ async fn whoever_fails_too_often_is_kept_out() {
         .await
         .expect(204);
 
-    // A right password ends the count.
+    // A successful login resets the failure count.
     for _ in 0..2 {
         for guess in 0..4 {
             log_in(&root.at(guess % 3), "alice", "wrong").await.expect(400);
@@ -160,8 +160,8 @@ async fn whoever_fails_too_often_is_kept_out() {
         log_in(&root.at(2), "alice", "right").await.expect(200);
     }
 
-    // Five are five, however many nodes are asked at once. Whether there is such a user shows neither in the answer nor in how
-    // long it takes.
+    // The limit of five failures applies across concurrent requests to all nodes. Neither the response nor
+    // its timing reveals whether the user exists.
     let (mut answers, first) = (Vec::new(), root.at(0));
     for name in ["alice", "nobody"] {
         let began = Instant::now();
@@ -181,7 +181,7 @@ async fn whoever_fails_too_often_is_kept_out() {
     }
     assert_eq!(answers[0], answers[1]);
 
-    // All nodes know it, until somebody lets her in again.
+    // All nodes enforce the lockout until an administrator unlocks the user.
     for node in 0..cluster.len() {
         log_in(&root.at(node), "alice", "right").await.expect(403);
     }
@@ -207,7 +207,7 @@ async fn password_guesses_do_not_block_other_callers() {
         .expect(204);
 
     guesser.put("a", json!({"b": "c"})).await;
-    // It has its own connection.
+    // The reader has its own connection.
     let reader = Vault::root(&cluster);
     let guess = |number: usize| {
         let guesser = &guesser;

@@ -1,4 +1,4 @@
-//! Answers that are handed over once, and cubbyholes, at every node.
+//! Response wrapping and cubbyholes.
 
 use conclave_testkit::{
     TestCluster,
@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 const WRAP: &str = "X-Vault-Wrap-TTL";
 
-/// Asks for a wrapped answer, and returns what is said of it.
+/// Requests a wrapped response, and returns its `wrap_info`.
 async fn wrapped(holder: &Vault, method: &str, path: &str, body: Value) -> Value {
     let request = holder.request(method, path).header(WRAP, "5m");
     let answer = send(request.body(body.to_string())).await.expect(200).json();
@@ -18,7 +18,7 @@ async fn wrapped(holder: &Vault, method: &str, path: &str, body: Value) -> Value
     answer["wrap_info"].clone()
 }
 
-/// Takes it out with nothing but its token.
+/// Unwraps with only the wrapping token.
 async fn unwrap(anybody: &Vault, token: &str) -> Answer {
     let request = anybody.without_token("POST", "sys/wrapping/unwrap");
     send(request.header("X-Vault-Token", token)).await
@@ -40,7 +40,7 @@ async fn an_answer_is_handed_over_once() {
         (&json!(300), &json!("secret/data/app/db"))
     );
     assert!(info.get("wrapped_accessor").is_none());
-    // Whoever was given the token sees that nobody used it, and for what it is.
+    // A lookup shows that the token is unused, and which path created it.
     let (token, node) = (text(&info["token"]), root.at(1));
     let about = json!({ "token": token });
     let lookup = node
@@ -51,10 +51,10 @@ async fn an_answer_is_handed_over_once() {
         told["data"],
         json!({"creation_path": "secret/data/app/db", "creation_time": info["creation_time"], "creation_ttl": 300})
     );
-    // It opens nothing else.
+    // The wrapping token grants no other access.
     root.with(token).get("secret/data/app/db").await.expect(403);
     root.with(token).get("auth/token/lookup-self").await.expect(403);
-    // Of a hundred who race for it, at all nodes, one gets the answer.
+    // Exactly one of a hundred concurrent requests across the nodes gets the response.
     let racing = (0..100).map(|racer| unwrap_at(&root, racer % 3, token));
     let answers = join_all(racing).await;
     let (won, lost): (Vec<_>, Vec<_>) = answers.iter().partition(|answer| answer.status == 200);
@@ -73,7 +73,7 @@ async fn an_answer_is_handed_over_once() {
         .body(about.to_string());
     send(lookup).await.expect(400);
 
-    // With a token of one's own, that of the answer is in the body.
+    // A caller with its own token sends the wrapping token in the body.
     let made = wrapped(
         &root,
         "POST",
@@ -91,7 +91,7 @@ async fn an_answer_is_handed_over_once() {
     let token = text(&unwrapped["auth"]["client_token"]);
     root.with(token).get("auth/token/lookup-self").await.expect(200);
 
-    // Wrapped again, the former token ends.
+    // Rewrapping invalidates the old token.
     let given = wrapped(&root, "POST", "sys/wrapping/wrap", json!({"a": {"b": 1.50}})).await;
     let again = root
         .post("sys/wrapping/rewrap", json!({"token": given["token"]}))
@@ -105,7 +105,7 @@ async fn an_answer_is_handed_over_once() {
     );
     unwrap(&root, text(&given["token"])).await.expect(400);
 
-    // Whoever handed it over takes it back, without having the token.
+    // The creator can revoke the wrapped response, even without the token.
     for path in ["revoke", "revoke-accessor"] {
         let given = wrapped(&root, "POST", "sys/wrapping/wrap", json!({"a": 1})).await;
         root.post(&format!("auth/token/{path}"), given.clone())
@@ -114,7 +114,7 @@ async fn an_answer_is_handed_over_once() {
         unwrap(&root, text(&given["token"])).await.expect(400);
     }
 
-    // What a leader's death leaves open is open for nobody else: each is given out once, or still there.
+    // When the leader is killed mid-request, each response is either unwrapped once or still available.
     let mut waiting = vec![text(&again["token"]).to_owned()];
     for number in 0..11 {
         let given = wrapped(&root, "POST", "sys/wrapping/wrap", json!({ "number": number })).await;
@@ -132,14 +132,14 @@ async fn an_answer_is_handed_over_once() {
         let second = unwrap_at(&root, left[0], token).await;
         match first.status {
             200 => assert_eq!(second.status, 400, "given out twice"),
-            // Nobody knew whether it was.
+            // The first attempt's outcome is unknown.
             503 => assert!([200, 400].contains(&second.status), "{}", second.text()),
             status => panic!("{status}: {}", first.text()),
         }
     }
     assert!(taken.iter().any(|answer| answer.status == 200));
 
-    // The audit knows who took the value out, and logs have neither that nor tokens.
+    // The audit log shows who unwrapped the secret. No log contains its value or the tokens.
     let log = cluster.succeed(&["--json", "audit", "list", "--secret", "app/db", "--limit", "1000"]);
     assert!(log.contains("out of wrapped answer"), "{log}");
     let all = cluster.succeed(&["--json", "audit", "list", "--limit", "1000"]);
@@ -170,7 +170,7 @@ async fn what_programs_log_in_with_is_handed_over_wrapped() {
     let secret_id = unwrap(&root, text(&info["token"])).await.expect(200).json()["data"].clone();
     assert_eq!(secret_id["secret_id_accessor"], info["wrapped_accessor"]);
 
-    // Whoever logs in has no token yet, and has nothing kept for longer than tokens live.
+    // A login can be wrapped without a token, but not for longer than the maximum token TTL.
     let proof = json!({"role_id": role_id, "secret_id": secret_id["secret_id"]}).to_string();
     let login = |ttl| {
         root.without_token("POST", "auth/approle/login")
@@ -191,7 +191,7 @@ async fn what_programs_log_in_with_is_handed_over_wrapped() {
         .await
         .expect(200);
 
-    // What is wrapped in a namespace is taken out from anywhere, while the namespace is there.
+    // A response wrapped in a namespace can be unwrapped from any namespace, until its own is deleted.
     root.post("sys/namespaces/team", json!({})).await.expect(200);
     let given = async || wrapped(&root, "POST", "team/sys/wrapping/wrap", json!({"a": 1})).await;
     let (first, second) = (given().await, given().await);
@@ -228,7 +228,7 @@ async fn wrapping_has_its_rules() {
     }
     assert_eq!(root.fields("a").await.1, 1, "nothing was half done");
 
-    // What is refused, or has nothing to say, is answered as it is; so is what is told to anybody.
+    // Errors, empty responses and unauthenticated status responses are not wrapped.
     let open = root
         .without_token("GET", "sys/internal/ui/mounts")
         .header(WRAP, "106000d");
@@ -271,7 +271,7 @@ async fn wrapping_has_its_rules() {
         let refused = root.post(&format!("sys/wrapping/{path}"), body).await.expect(400);
         assert!(refused.text().contains(said), "{path}: {}", refused.text());
     }
-    // A token that was to be unwrapped by mistake has lost no use.
+    // Trying to unwrap an ordinary token does not consume one of its uses.
     let (counted, _) = root.create(json!({"policies": ["default"], "num_uses": 1})).await;
     let mistaken = json!({"token": counted.token()});
     root.post("sys/wrapping/unwrap", mistaken).await.expect(400);
@@ -304,7 +304,7 @@ async fn a_cubbyhole_is_its_tokens_alone() {
             nobody.get("cubbyhole/b/c").await.expect(404);
             send(nobody.request("LIST", "cubbyhole/")).await.expect(404);
         }
-        // Written anew, and again right after it was deleted.
+        // Overwrite the entry, and write it again right after deleting it.
         one.post("cubbyhole/a", json!({ "node": node })).await.expect(204);
         assert_eq!(
             one.get("cubbyhole/a").await.expect(200).json()["data"],
@@ -328,7 +328,7 @@ async fn a_cubbyhole_is_its_tokens_alone() {
     one.post("cubbyhole/a", json!({})).await.expect(400);
     one.post("cubbyhole/b/", json!({"v": 1})).await.expect(400);
 
-    // One use to leave something there, and the last one to take it out.
+    // One use writes the entry, and the last one reads it.
     let (twice, _) = root.create(json!({"policies": ["default"], "num_uses": 2})).await;
     twice
         .post("cubbyhole/for-you", json!({"key": "k"}))
@@ -342,7 +342,7 @@ async fn a_cubbyhole_is_its_tokens_alone() {
     assert_eq!(names(&twice.at(2), "LIST", "cubbyhole/").await, json!(["a"]));
     twice.get("cubbyhole/a").await.expect(403);
 
-    // It goes with its token.
+    // The cubbyhole is deleted with its token.
     one.post("auth/token/revoke-self", json!({})).await.expect(204);
     one.get("cubbyhole/b/c").await.expect(403);
     let log = cluster.succeed(&["--json", "audit", "list", "--limit", "1000"]);

@@ -1,5 +1,5 @@
-//! Every field of every path, sent as what it is not. Which there are is said by the server itself, in its OpenAPI document:
-//! what is added to the table of routes is tried here.
+//! Sends a value of the wrong type in every field of every path. The fields come from the server's OpenAPI
+//! document, so new routes are covered automatically.
 
 use conclave_testkit::{
     TestCluster,
@@ -9,7 +9,7 @@ use conclave_testkit::{
 use reqwest::header::CONTENT_TYPE;
 use serde_json::{Map, Value, json};
 
-/// What is mounted to be tried, beside what is there from the start.
+/// The mounts to test in addition to the built-in ones.
 const MOUNTS: [(&str, &str); 6] = [
     ("mounts/first", "kv"),
     ("auth/userpass", "userpass"),
@@ -62,10 +62,10 @@ async fn wrong_types_are_refused_in_every_field_and_change_nothing() {
     );
 }
 
-/// What paths name.
+/// The value of every path parameter.
 const NAME: &str = "there";
 
-/// A path of the document, with names in the place of its parameters.
+/// Replaces the parameters in a documented path with names.
 fn path_of(documented: &str) -> String {
     let mut parts = documented.trim_start_matches('/').split('{');
     let mut path = parts.next().unwrap_or_default().to_owned();
@@ -76,7 +76,8 @@ fn path_of(documented: &str) -> String {
     path
 }
 
-/// Says what is wrong with the answer to a field that has this value. Most fields are looked at before others are missed.
+/// Sends this value in a field, and describes what is wrong with the response, if anything. Most fields are
+/// validated before missing ones are reported.
 async fn accepted(
     vault: &Vault,
     at: &(&str, String),
@@ -112,7 +113,7 @@ async fn sent(vault: &Vault, (method, path): &(&str, String), body: &Value) -> A
     send(request.header(CONTENT_TYPE, kind)).await
 }
 
-/// What no field of this kind can be.
+/// Values that are invalid for a field with this schema.
 fn no_values_of(kind: &Value) -> Vec<Value> {
     match (kind["type"].as_str(), kind["format"].as_str()) {
         (Some("string"), Some("duration")) => vec![json!("soon"), json!([]), json!({}), json!(true)],
@@ -125,7 +126,7 @@ fn no_values_of(kind: &Value) -> Vec<Value> {
     }
 }
 
-/// What one can be.
+/// A valid value for a field with this schema.
 fn a_value_of(kind: &Value) -> Option<Value> {
     match kind["type"].as_str()? {
         "string" if kind["format"] == "duration" => Some(json!("1h")),
@@ -137,7 +138,7 @@ fn a_value_of(kind: &Value) -> Option<Value> {
     }
 }
 
-/// What lists say, wherever there are any.
+/// The responses of all list routes.
 async fn seen(vault: &Vault, paths: &Map<String, Value>) -> Vec<(String, u16, Value)> {
     let mut seen = Vec::new();
     for (path, item) in paths {

@@ -1,4 +1,4 @@
-//! Someone who may only read the audit log finds no credential in it.
+//! The audit log contains no credentials.
 
 use conclave_testkit::{TestCluster, setec::send, vault::Vault};
 use serde_json::{Value, json};

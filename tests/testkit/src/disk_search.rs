@@ -13,7 +13,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// Copies of all data directories. One node dies as it is, the others end in order.
+/// Stops the cluster and copies all data directories. The first node is killed, and the others stop cleanly.
 pub async fn copies_of_disks(cluster: &mut TestCluster, scratch: &Path) -> Vec<PathBuf> {
     cluster.kill(0).await;
     for node in 1..cluster.len() {
@@ -27,15 +27,15 @@ pub async fn copies_of_disks(cluster: &mut TestCluster, scratch: &Path) -> Vec<P
     (0..cluster.len()).map(copy).collect()
 }
 
-/// Looks for marks in many encodings at once.
+/// A search for marker strings in many encodings.
 pub struct Search {
     needles: Vec<Needle>,
-    /// Needles by their first two bytes.
+    /// Needle indexes by their first two bytes.
     by_start: BTreeMap<[u8; 2], Vec<usize>>,
     starts: Vec<bool>,
 }
 
-/// A mark in one encoding.
+/// A marker in one encoding.
 pub struct Needle {
     pub what: String,
     pub bytes: Vec<u8>,
@@ -43,7 +43,7 @@ pub struct Needle {
 
 #[derive(Default)]
 pub struct Found {
-    /// Where, and what.
+    /// The markers found, by location.
     pub marks: BTreeMap<String, BTreeSet<String>>,
     pub files: usize,
     pub bytes: u64,
@@ -81,7 +81,8 @@ impl Search {
         found
     }
 
-    /// Every file below a folder, its name too, and every record of every RocksDB.
+    /// Searches the name and content of every file below a directory, and every row of every RocksDB database
+    /// in it.
     pub fn through(&self, folder: &Path) -> Found {
         let mut found = Found::default();
         let note = |found: &mut Found, place: String, marks: BTreeSet<String>| {
@@ -138,7 +139,7 @@ pub fn encodings_of(mark: &str) -> Vec<Needle> {
         mark.encode_utf16().flat_map(u16::to_be_bytes).collect(),
     );
     if let Ok(address) = mark.parse::<Ipv4Addr>() {
-        // Four bytes alone occur by chance: each codec puts something of its own before them.
+        // Four bytes alone occur by chance, so include the prefix that each codec writes.
         let bytes = address.octets();
         let number = u32::from_be_bytes(bytes).to_le_bytes();
         for (how, before, bytes) in [
@@ -159,8 +160,8 @@ pub fn encodings_of(mark: &str) -> Vec<Needle> {
     let hex: String = mark.bytes().map(|byte| format!("{byte:02x}")).collect();
     add("in hex", hex.clone().into_bytes());
     add("in upper-case hex", hex.to_uppercase().into_bytes());
-    // Within a longer text a mark may begin at any of three positions of a group; what its
-    // neighbours decide is cut off.
+    // In a longer text, a marker can start at any of three offsets in a base64 group. Drop the characters
+    // that depend on its neighbours.
     for before in 0..3 {
         for (how, engine) in [("base64", &STANDARD), ("URL-safe base64", &URL_SAFE)] {
             let text = [vec![0; before], mark.as_bytes().to_vec()].concat();
@@ -190,7 +191,7 @@ pub fn databases(folder: &Path) -> Vec<PathBuf> {
     files(folder)
         .into_iter()
         .filter(|path| path.file_name().is_some_and(|name| name == "CURRENT"))
-        // The log has such a file too, and is no database.
+        // The Raft log has a CURRENT file too, but is not a RocksDB database.
         .filter(|path| fs::read(path).is_ok_and(|text| text.starts_with(b"MANIFEST")))
         .map(|path| path.parent().expect("a file lies in a folder").to_owned())
         .collect()
@@ -200,7 +201,7 @@ fn families(database: &Path) -> Vec<String> {
     DB::list_cf(&Options::default(), database).expect("column families")
 }
 
-/// Puts each needle into records: of each column family one, as key and as value.
+/// Plants the needles in a database, spread over its column families, alternately in a key and in a value.
 pub fn plant(database: &Path, needles: &[Needle]) {
     let families = families(database);
     let open = DB::open_cf(&Options::default(), database, &families).expect("a database");

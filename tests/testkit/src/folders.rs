@@ -1,10 +1,10 @@
-//! Data directories of nodes that are down, and configurations before their first start.
+//! Helpers for the files of stopped nodes: copying data directories and editing configurations.
 
 use crate::TestCluster;
 use std::{fs, path::Path};
 use toml::Table;
 
-/// Copies a folder with everything in it.
+/// Copies a directory recursively.
 pub fn copy(from: &Path, to: &Path) {
     fs::create_dir_all(to).expect("a folder");
     for entry in fs::read_dir(from).expect("a folder to copy") {
@@ -18,7 +18,7 @@ pub fn copy(from: &Path, to: &Path) {
     }
 }
 
-/// Changes the configuration file of a node that is down.
+/// Edits the configuration file of a stopped node.
 pub fn configure(cluster: &TestCluster, node: usize, change: impl FnOnce(&mut Table)) {
     let path = &cluster.node(node).config;
     let mut config: Table = fs::read_to_string(path)
@@ -29,7 +29,7 @@ pub fn configure(cluster: &TestCluster, node: usize, change: impl FnOnce(&mut Ta
     fs::write(path, config.to_string()).expect("a configuration");
 }
 
-/// A section of a configuration.
+/// Returns a section of a configuration, creating it if necessary.
 pub fn section<'a>(config: &'a mut Table, name: &str) -> &'a mut Table {
     let section = config.entry(name).or_insert_with(|| Table::new().into());
     section.as_table_mut().expect("a section")

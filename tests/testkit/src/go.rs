@@ -1,4 +1,4 @@
-//! Programs in Go, for what others than we have to judge: modules in `tests/interop`.
+//! Building and running the Go modules in `tests/interop`, which test Conclave with third-party code.
 
 use crate::skip;
 use std::{
@@ -7,18 +7,19 @@ use std::{
     process::{Command, Output},
 };
 
-/// A module that this machine can run.
+/// A Go module that the installed Go can build.
 pub struct GoModule(PathBuf);
 
 /// Major, minor and patch version.
 pub type GoVersion = [u32; 3];
 
 impl GoModule {
-    /// Finds the module in `tests/interop/NAME`. `None`: the test is skipped, as `what` needs a newer Go.
+    /// Finds the module in `tests/interop/NAME`. If Go is missing or too old, skips the test about `what` and
+    /// returns `None`.
     pub fn find(name: &str, what: &str) -> Option<Self> {
         let folder = crate::repository().join("tests/interop").join(name);
         let module = fs::read_to_string(folder.join("go.mod")).expect("the module is there");
-        // An older Go would fetch the one that the module asks for, and there may be no network.
+        // An older Go would download the required toolchain, and there may be no network.
         let wanted = version_in(
             module
                 .lines()
@@ -35,7 +36,7 @@ impl GoModule {
         None
     }
 
-    /// Compiles its tests into one program, and tells where that lies. `arguments` are those of `go test`.
+    /// Compiles the module's tests into one binary and returns its path. `arguments` are passed to `go test`.
     pub fn compile_tests(&self, name: &str, arguments: &[&str]) -> PathBuf {
         let program = crate::build_cache().join(name);
         let mut command = Command::new("go");
@@ -46,7 +47,7 @@ impl GoModule {
         program
     }
 
-    /// Runs `go` in it, with the variables of a command.
+    /// Runs `go` in the module, with the environment variables of `environment`.
     pub async fn go(&self, environment: &Command, arguments: &[&str]) -> Output {
         let mut command = Command::new("go");
         command.args(arguments).current_dir(&self.0);
@@ -68,7 +69,7 @@ fn installed_version() -> Option<GoVersion> {
     version_in(&String::from_utf8(output.stdout).ok()?)
 }
 
-/// Reads `go1.25.5`, `go 1.25.5`, `go1.26rc1` and the like.
+/// Parses versions such as `go1.25.5`, `go 1.25.5` and `go1.26rc1`.
 pub fn version_in(text: &str) -> Option<GoVersion> {
     let text = text.trim().strip_prefix("go")?.trim_start();
     let digits = |part: &str| {

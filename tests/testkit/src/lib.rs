@@ -1,4 +1,4 @@
-//! Real clusters for tests: each node a process of its own, over real TLS, on free ports of loopback.
+//! Real clusters for tests. Each node is a separate process that serves TLS on free loopback ports.
 //!
 //! ```ignore
 //! let mut cluster = TestCluster::builder().nodes(3).start().await;
@@ -7,8 +7,9 @@
 //! cluster.client().put("name", b"value").await.unwrap();
 //! cluster.restart(leader).await;
 //! ```
-//! Nothing here waits for time: [`eventually`] waits for conditions, and gives up loudly. When a
-//! test fails, the end of each node's log is shown. The folder is deleted at the end, unless
+//!
+//! Tests do not sleep: [`eventually`] polls a condition, and panics if it times out. When a test fails, the
+//! end of each node's log is printed. The cluster's directory is deleted afterwards, unless
 //! `CONCLAVE_KEEP_TEST_FOLDERS` is set.
 //!
 //! May depend on the client, `conclave-dev` and their dependencies, but on no server crate.
@@ -58,8 +59,8 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// How long a cluster may take to form, or a node to come back: far more than it does, so that a
-/// busy machine fails no test.
+/// The default timeout for conditions such as a cluster forming. It is generous, so that a busy host fails no
+/// test.
 pub const PATIENCE: Duration = Duration::from_secs(60);
 
 /// A running cluster.
@@ -72,7 +73,7 @@ pub struct TestCluster {
     directory: Option<tempfile::TempDir>,
 }
 
-/// What a cluster is made of.
+/// The options of a [`TestCluster`].
 pub struct Builder {
     options: LayoutOptions,
     grants: String,
@@ -97,26 +98,26 @@ struct TestNode {
 }
 
 impl Builder {
-    /// How many nodes. Default 3.
+    /// Sets the number of nodes. The default is 3.
     pub fn nodes(mut self, nodes: usize) -> Self {
         self.options.nodes = nodes;
         self
     }
 
-    /// Lays a key over every node's configuration: `("cluster.election_timeout_ms", "500")`.
+    /// Overrides a configuration key on every node, as in `("cluster.election_timeout_ms", "500")`.
     pub fn setting(mut self, key: &str, value: &str) -> Self {
         self.options.settings.push((key.to_owned(), value.to_owned()));
         self
     }
 
-    /// A cluster that is not marked dev: callers without a certificate are nobody.
+    /// Turns dev mode off, so that callers without a certificate are unauthenticated.
     pub fn production(mut self) -> Self {
         self.options.dev = false;
         self
     }
 
-    /// A cluster that is opened by shares, once somebody initialised it: to be [launched](Self::launch), for it does not serve
-    /// by itself.
+    /// Uses a Shamir seal. Start the cluster with [`launch`](Self::launch), because it is not ready until it
+    /// is initialized and unsealed.
     pub fn sealed_by_shares(mut self) -> Self {
         self.options.seal = Seal::Shamir;
         self
@@ -151,29 +152,29 @@ impl Builder {
         self
     }
 
-    /// Makes the files of all nodes, but starts only these; the test waits for what it wants.
+    /// Creates the files of all nodes, but starts only these. The test must then wait for readiness itself.
     pub fn start_only(mut self, nodes: &[usize]) -> Self {
         self.started = Some(nodes.to_owned());
         self
     }
 
-    /// Preloads the library of faults into every node: [`TestCluster::cut_power`],
+    /// Preloads the fault layer into every node, for [`TestCluster::cut_power`] and
     /// [`TestCluster::set_clock_offset_ms`].
     pub fn with_faults(mut self) -> Self {
         self.faults = true;
         self
     }
 
-    /// Puts a network between the nodes that can be cut: [`TestCluster::network`].
+    /// Routes traffic between nodes through proxies that can be partitioned: see [`TestCluster::network`].
     pub fn with_network(mut self) -> Self {
         self.cuttable = true;
         self
     }
 
-    /// Starts the nodes and waits until all of them serve.
+    /// Starts the nodes and waits until all are ready.
     ///
     /// # Panics
-    /// With the nodes' logs, when they do not.
+    /// If they do not become ready. The nodes' logs are printed.
     pub async fn start(self) -> TestCluster {
         let cluster = self.launch();
         if cluster.nodes.iter().all(|node| node.process.is_some()) {
@@ -182,7 +183,7 @@ impl Builder {
         cluster
     }
 
-    /// Starts the nodes and returns at once.
+    /// Starts the nodes and returns immediately.
     pub fn launch(self) -> TestCluster {
         let directory = tempfile::Builder::new()
             .prefix("conclave-test-")
@@ -239,7 +240,7 @@ impl Builder {
 }
 
 impl TestCluster {
-    /// A cluster of three nodes unless told otherwise.
+    /// A builder, by default for a development cluster of three nodes.
     pub fn builder() -> Builder {
         Builder {
             options: LayoutOptions {
@@ -256,15 +257,15 @@ impl TestCluster {
         }
     }
 
-    /// `kill -9`, and waits until the process is gone.
+    /// Sends SIGKILL and waits for the process to exit.
     pub async fn kill(&mut self, node: usize) {
         let mut process = self.nodes[node].process.take().expect("the node runs");
         process.signal(Signal::KILL);
         process.wait().await;
     }
 
-    /// Cuts the power of some nodes at once: kills them, and takes from their disks what was not
-    /// synced. Returns what each one lost. Needs [`Builder::with_faults`].
+    /// Simulates a simultaneous power cut of these nodes: kills them and discards their unsynced data.
+    /// Returns what was lost. Needs [`Builder::with_faults`].
     pub async fn cut_power(&mut self, nodes: &[usize]) -> Vec<Lost> {
         for node in nodes {
             self.signal(*node, Signal::KILL);
@@ -278,7 +279,7 @@ impl TestCluster {
         lost
     }
 
-    /// Moves a node's wall clock, whether it runs or not. Needs [`Builder::with_faults`].
+    /// Shifts the wall clock of a running or stopped node. Needs [`Builder::with_faults`].
     pub fn set_clock_offset_ms(&self, node: usize, offset_ms: i64) {
         self.faults(node).set_clock_offset_ms(offset_ms);
     }
@@ -290,16 +291,16 @@ impl TestCluster {
             .expect("the cluster was built with a network")
     }
 
-    /// A node's faults. Needs [`Builder::with_faults`].
+    /// A node's fault layer. Needs [`Builder::with_faults`].
     pub fn faults(&self, node: usize) -> &FaultLayer {
         let faults = self.nodes[node].faults.as_ref();
         faults.expect("the cluster was built with faults")
     }
 
-    /// SIGTERM, and waits until the process is gone.
+    /// Sends SIGTERM and waits for the process to exit.
     ///
     /// # Panics
-    /// When it ends otherwise than with exit code 0, or not in time.
+    /// If the exit code is not 0, or the process does not exit in time.
     pub async fn stop(&mut self, node: usize) {
         let mut process = self.nodes[node].process.take().expect("the node runs");
         let stopped = process.stop(PATIENCE).await;
@@ -310,7 +311,7 @@ impl TestCluster {
         );
     }
 
-    /// Waits until the process ends by itself, and says how it ended.
+    /// Waits for the process to exit on its own, and returns its exit status.
     pub async fn wait_for_end(&mut self, node: usize) -> std::process::ExitStatus {
         let mut process = self.nodes[node].process.take().expect("the node runs");
         tokio::time::timeout(PATIENCE, process.wait())
@@ -328,7 +329,7 @@ impl TestCluster {
             .signal(signal);
     }
 
-    /// Starts a node that is down and returns at once.
+    /// Starts a stopped node and returns immediately.
     pub fn spawn(&mut self, node: usize) {
         let node = &mut self.nodes[node];
         assert!(node.process.is_none(), "{} runs already", node.layout.name);
@@ -336,7 +337,7 @@ impl TestCluster {
         node.process = Some(process.expect("the node starts"));
     }
 
-    /// Starts a node that is down and waits until it serves.
+    /// Starts a stopped node and waits until it is ready.
     pub async fn restart(&mut self, node: usize) {
         self.spawn(node);
         let client = self.client_of(node);
@@ -351,7 +352,7 @@ impl TestCluster {
         .await;
     }
 
-    /// Changes the environment of a node's next start.
+    /// Sets an environment variable for a node's next start.
     pub fn set_environment(&mut self, node: usize, name: impl Into<OsString>, value: impl Into<OsString>) {
         let (name, value) = (name.into(), value.into());
         let environment = &mut self.nodes[node].environment;
@@ -359,7 +360,7 @@ impl TestCluster {
         environment.push((name, value));
     }
 
-    /// How many nodes there are, running or not.
+    /// The number of nodes, running or not.
     #[expect(clippy::len_without_is_empty, reason = "a cluster is never empty")]
     pub fn len(&self) -> usize {
         self.nodes.len()
@@ -388,7 +389,7 @@ impl TestCluster {
         &self.layout
     }
 
-    /// The folder of all files.
+    /// The directory that contains all of the cluster's files.
     pub fn path(&self) -> &Path {
         self.folder
             .as_ref()
@@ -396,12 +397,12 @@ impl TestCluster {
             .path()
     }
 
-    /// `https://127.0.0.1:…` of a node's API.
+    /// The URL of a node's API, `https://127.0.0.1:…`.
     pub fn api(&self, node: usize) -> String {
         self.nodes[node].layout.api()
     }
 
-    /// The client that has all rights.
+    /// The administrator's certificate, which has all permissions.
     pub fn administrator(&self) -> Identity {
         let (certificate, key) = self.layout.client();
         Identity { certificate, key }
@@ -434,28 +435,28 @@ impl TestCluster {
         identity
     }
 
-    /// Keys for Scaleway's API, of a cluster that serves: one that may do everything, one that only reads. They are the
-    /// same each time.
+    /// A full-access and a read-only key for the Scaleway API. The cluster must be ready. Every call returns
+    /// the same keys.
     pub async fn scaleway(&self) -> ScalewayAccess {
         ScalewayAccess::of(&self.layout).await.expect("the keys are made")
     }
 
-    /// A client with all rights that knows all nodes.
+    /// The administrator's client, which uses all nodes.
     pub fn client(&self) -> Client {
         self.client_as(Some(&self.administrator()))
     }
 
-    /// A client with this certificate (or none) that knows all nodes.
+    /// A client with this certificate (or none) that uses all nodes.
     pub fn client_as(&self, identity: Option<&Identity>) -> Client {
         Client::new(&self.settings(identity)).expect("the client's files are there")
     }
 
-    /// A client with all rights that knows one node only.
+    /// The administrator's client for a single node.
     pub fn client_of(&self, node: usize) -> Client {
         self.client().at(node)
     }
 
-    /// Plain HTTP over the cluster's TLS, for requests that no good client makes.
+    /// A plain HTTP client that trusts the cluster's CA, for requests that the Rust client cannot send.
     pub fn http(&self, identity: Option<&Identity>) -> reqwest::Client {
         reqwest::Client::builder()
             .tls_backend_preconfigured(
@@ -469,12 +470,12 @@ impl TestCluster {
             .expect("an HTTP client")
     }
 
-    /// The `conclave` command with the variables of an administrator.
+    /// The CLI, configured through environment variables to act as the administrator.
     pub fn command(&self) -> Command {
         self.command_as(Some(&self.administrator()))
     }
 
-    /// The `conclave` command with the variables of a client.
+    /// The CLI, configured through environment variables to use this certificate (or none).
     pub fn command_as(&self, identity: Option<&Identity>) -> Command {
         let mut command = Command::new(*PROGRAM);
         let addresses: Vec<String> = (0..self.len()).map(|node| self.api(node)).collect();
@@ -492,19 +493,19 @@ impl TestCluster {
         command
     }
 
-    /// Runs the command as an administrator.
+    /// Runs the CLI as the administrator.
     pub fn run(&self, arguments: &[&str]) -> Output {
         self.command().args(arguments).output().expect("it runs")
     }
 
-    /// The same where it has to succeed; answers what it printed.
+    /// Runs the CLI as the administrator, asserts that it succeeds, and returns its standard output.
     pub fn succeed(&self, arguments: &[&str]) -> String {
         let output = self.run(arguments);
         assert!(output.status.success(), "{arguments:?}: {output:?}");
         String::from_utf8(output.stdout).expect("text")
     }
 
-    /// A node's status, now.
+    /// A node's current status, or `None` if the request fails or takes more than 2 s.
     pub async fn status(&self, node: usize) -> Option<Status> {
         self.client_of(node)
             .with_timeout(Duration::from_secs(2))
@@ -524,8 +525,8 @@ impl TestCluster {
         .await
     }
 
-    /// Waits until every node knows how many bytes of audit are kept: the configured limit holds a while after the
-    /// first start.
+    /// Waits until every node reports this audit log size limit. The configured limit takes effect shortly
+    /// after the first start.
     pub async fn keeps_audit_bytes(&self, limit_bytes: u64) {
         for node in 0..self.len() {
             eventually("the audit's limit is known", PATIENCE, async || {
@@ -538,16 +539,16 @@ impl TestCluster {
         }
     }
 
-    /// The position of the node that leads: the one that does in the highest term, once all others
-    /// that answer follow it. Only a leader that was cut off may still believe in its older term.
+    /// Waits for a leader and returns its index. This is the leader of the highest term, once all other
+    /// responding nodes follow it. A partitioned former leader is ignored.
     ///
-    /// A node shows what happened a moment later. So after leadership was moved this may still be the
-    /// old leader: then [`Self::wait_until_leads`] or [`Self::wait_until_another_leads`].
+    /// A node's status lags slightly, so right after a leadership transfer this may return the old leader.
+    /// Use [`Self::wait_until_leads`] or [`Self::wait_until_another_leads`] then.
     pub async fn leader(&self) -> usize {
         eventually("a leader is known", PATIENCE, async || self.leader_now().await).await
     }
 
-    /// Waits until this node leads.
+    /// Waits until this node is the leader.
     pub async fn wait_until_leads(&self, node: usize) {
         eventually("the node leads", PATIENCE, async || {
             match self.leader_now().await? {
@@ -558,7 +559,7 @@ impl TestCluster {
         .await;
     }
 
-    /// Waits until another node than this one leads, and returns which.
+    /// Waits until a different node is the leader, and returns its index.
     pub async fn wait_until_another_leads(&self, node: usize) -> usize {
         eventually("another node leads", PATIENCE, async || {
             match self.leader_now().await? {
@@ -587,15 +588,15 @@ impl TestCluster {
         }
     }
 
-    /// Waits until all nodes serve.
+    /// Waits until all nodes are ready.
     pub async fn wait_until_serving(&self) {
         if let Err(error) = wait_until_serving(&self.layout, PATIENCE).await {
             panic!("{error}");
         }
     }
 
-    /// Opens the nodes of a cluster that is [sealed by shares](Builder::sealed_by_shares), all of which run, and initialises it
-    /// before that where nobody did. Answers the shares, of which three open a node.
+    /// Unseals a cluster with a [Shamir seal](Builder::sealed_by_shares), initializing it first if necessary.
+    /// All nodes must be running. Returns the unseal keys, with a threshold of three.
     pub async fn open_with_shares(&self) -> Vec<String> {
         let opened = open_with_shares(&self.layout, PATIENCE).await;
         let shares = opened.unwrap_or_else(|error| panic!("{error}"));
@@ -603,7 +604,7 @@ impl TestCluster {
         shares
     }
 
-    /// Waits until all running nodes have applied what any of them has, and show equal digests.
+    /// Waits until all running nodes have the same applied index and state digest.
     pub async fn wait_until_equal(&self) {
         eventually("all nodes have the same state", PATIENCE, async || {
             let mut seen = Vec::new();
@@ -624,8 +625,8 @@ impl TestCluster {
         .await;
     }
 
-    /// Writes until all running nodes have kept a digest of a state that contains everything that
-    /// is committed now, and asserts that those at the same index are equal.
+    /// Writes until all running nodes have a state digest at the same index, which covers everything
+    /// committed so far. Asserts that the digests are equal.
     pub async fn assert_digests_agree(&self) {
         let client = self.client();
         let running: Vec<usize> = (0..self.len())
@@ -685,7 +686,7 @@ impl TestCluster {
             .collect()
     }
 
-    /// What a client with this certificate (or none) is made from.
+    /// The settings of a client with this certificate (or none).
     pub fn settings(&self, identity: Option<&Identity>) -> Settings {
         Settings {
             addresses: (0..self.len()).map(|node| self.api(node)).collect(),
@@ -703,7 +704,7 @@ impl Drop for TestCluster {
         if std::thread::panicking() {
             eprintln!("{}", self.logs());
         }
-        // Processes first, so that none writes into a folder that is being deleted.
+        // Kill the processes first, so that none writes into the directory while it is deleted.
         for node in &mut self.nodes {
             if let Some(process) = &mut node.process {
                 process.signal(Signal::KILL);
@@ -718,10 +719,10 @@ impl Drop for TestCluster {
     }
 }
 
-/// Waits until a condition holds, and returns what it gives.
+/// Polls a condition until it returns `Ok`, and returns that value.
 ///
 /// # Panics
-/// With the last reason, when it does not hold within `time`.
+/// If that does not happen within `time`. The message includes the last error.
 pub async fn eventually<T>(
     what: &str,
     time: Duration,
@@ -737,15 +738,16 @@ pub async fn eventually<T>(
     }
 }
 
-/// For how long a test has somebody make trouble: `CONCLAVE_HAMMER_SECONDS` (a minute in `.ci/run`), or so many.
+/// The duration of a stress test: `CONCLAVE_HAMMER_SECONDS` (60 in `.ci/run`), or by default `otherwise_s`
+/// seconds.
 pub fn hammering_time(otherwise_s: u64) -> Duration {
     let seconds = std::env::var("CONCLAVE_HAMMER_SECONDS").ok();
     let seconds = seconds.and_then(|seconds| seconds.parse().ok());
     Duration::from_secs(seconds.unwrap_or(otherwise_s))
 }
 
-/// Says that a test cannot run here, and why. `make test` lists these; with `CONCLAVE_NO_SKIPS=1`, as
-/// in `.ci/run`, they fail.
+/// Reports that a test cannot run on this host, and why. `make test` lists the skipped tests. With
+/// `CONCLAVE_NO_SKIPS=1`, as in `.ci/run`, they fail.
 pub fn skip(reason: &str) {
     assert!(
         std::env::var_os("CONCLAVE_NO_SKIPS").is_none_or(|value| value != "1"),

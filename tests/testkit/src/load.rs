@@ -1,4 +1,4 @@
-//! Writers that keep a cluster busy, and the ledger of what it acknowledged to them.
+//! A write load for tests, and a ledger of the acknowledged writes.
 
 use crate::{PATIENCE, TestCluster, eventually};
 use conclave_client::{Client, ClientError};
@@ -21,7 +21,7 @@ pub struct Acknowledged {
     pub at: Instant,
 }
 
-/// What became of all puts.
+/// The outcomes of all puts.
 #[derive(Clone, Debug, Default)]
 pub struct Ledger {
     pub acknowledged: Vec<Acknowledged>,
@@ -37,8 +37,8 @@ pub struct Load {
 }
 
 impl Load {
-    /// Starts writers, each with a client that knows all nodes. Every value is unique. Every
-    /// fourth put is to a name that all writers share, so that version numbers are contended.
+    /// Starts writers, each with a client that uses all nodes. Every value is unique. Every fourth put goes
+    /// to a shared name, so that writers contend for version numbers.
     pub fn start(cluster: &TestCluster, writers: usize) -> Self {
         let ledger = Arc::new(Mutex::new(Ledger::default()));
         let stop = Arc::new(AtomicBool::new(false));
@@ -55,7 +55,7 @@ impl Load {
         }
     }
 
-    /// Waits until so many more puts are acknowledged.
+    /// Waits until `puts` more puts are acknowledged.
     pub async fn wait_for_more(&self, puts: usize) {
         let wanted = self.ledger().acknowledged.len() + puts;
         eventually("more puts are acknowledged", PATIENCE, async || {
@@ -71,7 +71,7 @@ impl Load {
         .await;
     }
 
-    /// Stops the writers and returns what they were told.
+    /// Stops the writers and returns their ledger.
     pub async fn stop(mut self) -> Ledger {
         self.stop.store(true, Ordering::Relaxed);
         while let Some(ended) = self.writers.join_next().await {
@@ -101,7 +101,7 @@ impl Ledger {
         longest
     }
 
-    /// Two values under one version number.
+    /// Describes each version number that was acknowledged for two different values.
     pub fn versions_used_twice(&self) -> Vec<String> {
         let mut values: BTreeMap<(&str, u32), &str> = BTreeMap::new();
         let mut twice = Vec::new();
@@ -117,7 +117,7 @@ impl Ledger {
         twice
     }
 
-    /// Looks every acknowledged put up; describes those that are not as they were acknowledged.
+    /// Reads back every acknowledged put, and describes those that are missing or different.
     pub async fn lost(&self, client: &Client) -> Vec<String> {
         let puts = Arc::new(Mutex::new(self.acknowledged.clone()));
         let mut readers = JoinSet::new();
@@ -140,7 +140,7 @@ impl Ledger {
         readers.join_all().await.concat()
     }
 
-    /// Nothing acknowledged is lost, and no version number stands for two values.
+    /// Asserts that no acknowledged put is lost and that no version number has two values.
     pub async fn assert_kept(&self, client: &Client) {
         assert!(!self.acknowledged.is_empty(), "nothing was acknowledged");
         assert_eq!(self.versions_used_twice(), Vec::<String>::new());
@@ -148,7 +148,7 @@ impl Ledger {
     }
 }
 
-/// Readers at once, when all puts are looked up.
+/// The number of concurrent readers in [`Ledger::lost`].
 const READERS: usize = 16;
 
 async fn write(writer: usize, client: Client, ledger: Arc<Mutex<Ledger>>, stop: Arc<AtomicBool>) {
@@ -157,7 +157,7 @@ async fn write(writer: usize, client: Client, ledger: Arc<Mutex<Ledger>>, stop: 
             return;
         }
         let name = match number % 4 {
-            // One secret has a bounded number of versions.
+            // Change the name periodically, because a secret's number of versions is limited.
             3 => format!("load/shared/{}", number / 2048),
             _ => format!("load/{writer}/{number}"),
         };

@@ -1,5 +1,5 @@
-//! Where the binary under test and the repository are. Both are found at run time, so that the tests need no rebuild
-//! when the binary changes.
+//! The locations of the binary under test and of the repository. Both are found at run time, so that the
+//! tests need no rebuild when the binary changes.
 
 use std::{
     env, fs,

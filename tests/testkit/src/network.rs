@@ -1,8 +1,7 @@
-//! The network between nodes, which a test may cut: for each ordered pair of nodes a TCP proxy,
-//! through which the first reaches the second.
+//! A network between nodes that tests can partition. Each ordered pair of nodes has a TCP proxy.
 //!
-//! A cut is silent, as in a real network: connections stay, new ones are taken, and nothing gets
-//! through. What was under way arrives when the cut is healed, late, as TCP delivers it.
+//! A partition is silent, as in a real network: connections stay open and new ones are accepted, but no data
+//! gets through. Data in flight is delivered late when the partition heals, as with TCP.
 
 use conclave_dev::Layout;
 use std::{
@@ -16,16 +15,15 @@ use tokio::{
     task::JoinSet,
 };
 
-/// The proxies of one cluster. They end when it is dropped.
+/// The proxies of one cluster. They stop when this is dropped.
 pub struct Network {
-    /// `open[from][to]`
+    /// `open[from][to]` is whether that link forwards data.
     open: Vec<Vec<watch::Sender<bool>>>,
     _proxies: JoinSet<()>,
 }
 
 impl Network {
-    /// Starts the proxies and lets each node's configuration name them as the other nodes'
-    /// addresses.
+    /// Starts the proxies, and writes their addresses into each node's configuration as its peers' addresses.
     pub fn between(layout: &Layout) -> Self {
         let nodes = layout.nodes();
         let mut proxies = JoinSet::new();
@@ -54,7 +52,7 @@ impl Network {
         }
     }
 
-    /// Cuts these nodes off from all others; among themselves they still hear each other.
+    /// Partitions these nodes from all others. They can still reach each other.
     pub fn cut_off(&self, nodes: &[usize]) {
         for (from, gates) in self.open.iter().enumerate() {
             for (to, gate) in gates.iter().enumerate() {
@@ -65,7 +63,7 @@ impl Network {
         }
     }
 
-    /// Mends everything.
+    /// Heals all partitions.
     pub fn heal(&self) {
         for gate in self.open.iter().flatten() {
             gate.send_replace(true);
@@ -89,7 +87,7 @@ async fn serve(listener: TcpListener, to: SocketAddr, open: watch::Receiver<bool
         tokio::select! {
             accepted = listener.accept() => {
                 if let Ok((inbound, _)) = accepted {
-                    // A connection that breaks is the nodes' business.
+                    // Errors are ignored, because the nodes handle broken connections.
                     connections.spawn(forward(inbound, to, open.clone()));
                 }
             }
@@ -108,7 +106,7 @@ async fn forward(inbound: TcpStream, to: SocketAddr, mut open: watch::Receiver<b
     let _ = (inbound.set_nodelay(true), outbound.set_nodelay(true));
     let (inbound_read, inbound_write) = inbound.into_split();
     let (outbound_read, outbound_write) = outbound.into_split();
-    // An error of one direction ends both.
+    // An error in one direction closes both.
     let _ = tokio::try_join!(
         pump(inbound_read, outbound_write, open.clone()),
         pump(outbound_read, inbound_write, open),

@@ -1,8 +1,8 @@
-//! Libraries of `tests/preload`, to be preloaded into a node by `LD_PRELOAD`.
+//! Builds the `LD_PRELOAD` libraries in `tests/preload`.
 
 use std::path::PathBuf;
 
-/// Compiles a library of `tests/preload`.
+/// Compiles a library in `tests/preload` and returns its path.
 pub fn preloadable(name: &str) -> PathBuf {
     let source = crate::repository().join(format!("tests/preload/{name}.c"));
     conclave_fault_layer::compile(&source, &crate::build_cache())

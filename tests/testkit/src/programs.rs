@@ -1,4 +1,5 @@
-//! Programs in `tests/interop` that use clients which others made.
+//! Helpers to run external programs, such as the third-party clients in `tests/interop`, and to read their
+//! output.
 
 use serde_json::Value;
 use std::{
@@ -11,25 +12,25 @@ pub fn interop(path: &str) -> PathBuf {
     crate::repository().join("tests/interop").join(path)
 }
 
-/// Runs a program, which has to succeed.
+/// Runs a program and asserts that it succeeds.
 pub async fn run(what: &str, mut program: Command) {
     let output = tokio::task::spawn_blocking(move || program.output()).await;
     succeeded(what, &output.expect("the task ends").expect("it runs"));
 }
 
-/// What a program that has succeeded said.
+/// Asserts that a program succeeded, and returns its standard output.
 pub fn succeeded(what: &str, output: &Output) -> String {
     let [said, errors] = [&output.stdout, &output.stderr].map(|said| String::from_utf8_lossy(said));
     assert!(output.status.success(), "{what}:\n{said}{errors}");
     said.into_owned()
 }
 
-/// What a command printed.
+/// A command's standard output as text.
 pub fn printed(output: &Output) -> String {
     String::from_utf8_lossy(&output.stdout).into_owned()
 }
 
-/// What a command printed in JSON, a value a line.
+/// Parses a command's standard output as one JSON value per line.
 #[track_caller]
 pub fn json_lines(output: &Output) -> Vec<Value> {
     let lines = printed(output);
@@ -37,7 +38,7 @@ pub fn json_lines(output: &Output) -> Vec<Value> {
     values.collect::<Result<_, _>>().expect("JSON")
 }
 
-/// What `conclave import --json` told of a secret.
+/// The line about one secret in the output of `conclave import --json`.
 #[track_caller]
 pub fn outcome(output: &Output, name: &str) -> Value {
     let mut lines = json_lines(output).into_iter();

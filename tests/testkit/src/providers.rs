@@ -1,4 +1,4 @@
-//! Certificates, JWTs and mock providers that several tests of this directory use.
+//! Certificates, JWTs and mock identity providers for tests of logins.
 
 use crate::{
     Identity, TestCluster,

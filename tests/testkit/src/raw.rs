@@ -1,4 +1,4 @@
-//! Requests as no HTTP client sends them: byte by byte.
+//! Sends hand-written HTTP requests that a normal client would not produce.
 
 use crate::{PATIENCE, TestCluster};
 use rustls_pki_types::ServerName;
@@ -10,7 +10,8 @@ use tokio::{
 };
 use tokio_rustls::TlsConnector;
 
-/// Sends these very bytes by HTTP/1, without a certificate, and reads what comes until the node closes.
+/// Sends these exact bytes over TLS without a client certificate, and reads until the node closes the
+/// connection.
 pub async fn send(cluster: &TestCluster, node: usize, request: &str) -> String {
     let mut tls = cluster
         .settings(None)

@@ -1,4 +1,4 @@
-//! Requests as no good client makes them, and what the node's metrics and logs say of them.
+//! Low-level HTTP requests, and helpers to read a node's metrics, log and audit log.
 
 use crate::{Identity, PATIENCE, TestCluster, eventually};
 use conclave_client::Settings;
@@ -7,7 +7,7 @@ use reqwest::{Response, StatusCode};
 use serde_json::Value;
 use std::{net::IpAddr, time::Duration};
 
-/// One call of setec's API at one node.
+/// Calls a setec method on one node.
 pub async fn setec(
     http: &reqwest::Client,
     cluster: &TestCluster,
@@ -23,13 +23,13 @@ pub async fn setec(
         .await
 }
 
-/// Its status and body.
+/// A response's status and body.
 pub async fn answer(response: reqwest::Result<Response>) -> (StatusCode, String) {
     let response = response.expect("an answer");
     (response.status(), response.text().await.expect("a body"))
 }
 
-/// A caller from another address of loopback.
+/// An HTTP client with the given loopback source address.
 pub fn http_from(cluster: &TestCluster, identity: &Identity, address: IpAddr) -> reqwest::Client {
     let settings = Settings {
         addresses: vec![cluster.api(0)],
@@ -75,7 +75,7 @@ pub async fn metric(cluster: &TestCluster, node: usize, name: &str) -> f64 {
         .sum()
 }
 
-/// Every audit record, oldest first.
+/// Every audit entry, oldest first.
 pub async fn audit(cluster: &TestCluster) -> Vec<AuditEntry> {
     let client = cluster.client();
     let mut records = Vec::new();
@@ -93,7 +93,7 @@ pub async fn audit(cluster: &TestCluster) -> Vec<AuditEntry> {
     }
 }
 
-/// Waits until a node has logged this: it answers without waiting for its log.
+/// Waits until a node has logged this text. Logging is asynchronous, so it may follow the response.
 pub async fn logs(cluster: &TestCluster, node: usize, text: &str) {
     eventually("the log says so", PATIENCE, async || {
         let log = log(cluster, node);
@@ -106,7 +106,7 @@ pub async fn logs(cluster: &TestCluster, node: usize, text: &str) {
     .await;
 }
 
-/// All that a node has logged.
+/// A node's whole log.
 pub fn log(cluster: &TestCluster, node: usize) -> String {
     std::fs::read_to_string(&cluster.node(node).log).expect("the node's log")
 }

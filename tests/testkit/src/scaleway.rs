@@ -1,4 +1,4 @@
-//! Scaleway's API call by call, as a bare HTTP client sees it.
+//! A raw HTTP client for the Scaleway API.
 
 use crate::{
     TestCluster,
@@ -8,7 +8,7 @@ use base64::{Engine, engine::general_purpose::STANDARD};
 use reqwest::{Method, RequestBuilder};
 use serde_json::{Value, json};
 
-/// Who holds an API key, and calls one node after the other.
+/// A Scaleway client with an API key. It calls the nodes round-robin.
 #[derive(Clone)]
 pub struct Scaleway {
     http: Setec,
@@ -18,11 +18,11 @@ pub struct Scaleway {
 }
 
 impl Scaleway {
-    /// Who holds a key that may do everything.
+    /// A client with a full-access key.
     pub async fn full(cluster: &TestCluster) -> Self {
         let access = cluster.scaleway().await;
         Self {
-            // Without a certificate: only the key counts.
+            // No client certificate, so that only the key authenticates.
             http: Setec::new(cluster, None),
             secret_key: access.secret_key,
             project_id: access.project_id,
@@ -30,13 +30,13 @@ impl Scaleway {
         }
     }
 
-    /// Who holds one that only reads.
+    /// A client with a read-only key.
     pub async fn read_only(cluster: &TestCluster) -> Self {
         let reader = cluster.scaleway().await.read_only_secret_key;
         Self::full(cluster).await.with(&reader)
     }
 
-    /// Who holds another key.
+    /// A copy that uses another key.
     pub fn with(&self, secret_key: &str) -> Self {
         Self {
             secret_key: secret_key.to_owned(),
@@ -44,7 +44,7 @@ impl Scaleway {
         }
     }
 
-    /// The same holder, in another region.
+    /// A copy that uses another region.
     pub fn in_region(&self, region: &str) -> Self {
         Self {
             region: region.to_owned(),
@@ -52,7 +52,7 @@ impl Scaleway {
         }
     }
 
-    /// The same holder, who calls this node only.
+    /// A copy that calls only this node.
     pub fn at(&self, node: usize) -> Self {
         Self {
             http: self.http.at(node),
@@ -60,13 +60,13 @@ impl Scaleway {
         }
     }
 
-    /// A request with the key, below the region.
+    /// Builds a request below the region's path, with the key.
     pub fn request(&self, method: &str, path: &str) -> RequestBuilder {
         let path = format!("/secret-manager/v1beta1/regions/{}/{path}", self.region);
         self.bare(method, &path).header("X-Auth-Token", &self.secret_key)
     }
 
-    /// A request without any headers.
+    /// Builds a request without any headers.
     pub fn bare(&self, method: &str, path: &str) -> RequestBuilder {
         let method = Method::from_bytes(method.as_bytes()).expect("a method");
         self.http.bare(method, path)
@@ -88,21 +88,21 @@ impl Scaleway {
         send(self.request("PATCH", path).body(body.to_string())).await
     }
 
-    /// Makes a secret of this name, and whatever else is said of it, and answers what is shown of it.
+    /// Creates a secret with this name and these further fields, and returns the response body.
     pub async fn create(&self, name: &str, mut said: Value) -> Value {
         said["name"] = name.into();
         said["project_id"] = self.project_id.as_str().into();
         self.post("secrets", said).await.expect(200).json()
     }
 
-    /// Makes a version of a secret with this id, and answers what is shown of it.
+    /// Adds a version to the secret with this ID, and returns the response body.
     pub async fn add(&self, secret: &str, data: &[u8]) -> Value {
         let body = json!({ "data": STANDARD.encode(data) });
         let answer = self.post(&format!("secrets/{secret}/versions"), body).await;
         answer.expect(200).json()
     }
 
-    /// The data of a version.
+    /// Reads the data of a version.
     pub async fn data(&self, secret: &str, revision: &str) -> Vec<u8> {
         let answer = self
             .get(&format!("secrets/{secret}/versions/{revision}/access"))
@@ -114,7 +114,7 @@ impl Scaleway {
     }
 }
 
-/// The id in an answer.
+/// The `id` field of a response.
 #[track_caller]
 pub fn id(shown: &Value) -> &str {
     shown["id"].as_str().unwrap_or_else(|| panic!("no id: {shown}"))

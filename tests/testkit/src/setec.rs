@@ -1,4 +1,4 @@
-//! setec's API call by call, as a bare HTTP client sees it: status, headers and body as they come.
+//! A raw HTTP client for the setec API, which exposes each response's status, headers and body.
 
 use crate::{Identity, TestCluster};
 use base64::{Engine, engine::general_purpose::STANDARD};
@@ -12,7 +12,7 @@ use std::sync::{
     atomic::{AtomicUsize, Ordering},
 };
 
-/// One caller, whose calls go to one node after the other, so that leader and followers answer alike.
+/// A setec client. It calls the nodes round-robin, so that tests cover both the leader and followers.
 #[derive(Clone)]
 pub struct Setec {
     http: reqwest::Client,
@@ -20,7 +20,7 @@ pub struct Setec {
     calls: Arc<AtomicUsize>,
 }
 
-/// What came back.
+/// A complete HTTP response.
 #[derive(Debug)]
 pub struct Answer {
     pub status: u16,
@@ -29,22 +29,22 @@ pub struct Answer {
 }
 
 impl Setec {
-    /// A caller with this certificate, or with none.
+    /// A client with this certificate, or with none.
     pub fn new(cluster: &TestCluster, identity: Option<&Identity>) -> Self {
         Self::with(cluster.http(identity), cluster)
     }
 
-    /// A caller with all rights.
+    /// A client with the administrator's certificate.
     pub fn administrator(cluster: &TestCluster) -> Self {
         Self::new(cluster, Some(&cluster.administrator()))
     }
 
-    /// A caller with the certificate of a principal such as `uri:app`.
+    /// A client with the certificate of a principal such as `uri:app`.
     pub fn principal(cluster: &TestCluster, principal: &str) -> Self {
         Self::new(cluster, Some(&cluster.identity(principal)))
     }
 
-    /// A caller by this client.
+    /// Wraps an existing HTTP client.
     pub fn with(http: reqwest::Client, cluster: &TestCluster) -> Self {
         Self {
             http,
@@ -53,7 +53,7 @@ impl Setec {
         }
     }
 
-    /// The same caller, who calls this node only.
+    /// A copy that calls only this node.
     pub fn at(&self, node: usize) -> Self {
         Self {
             nodes: vec![self.nodes[node].clone()],
@@ -82,14 +82,14 @@ impl Setec {
         answer.expect(200).json().as_u64().expect("a version")
     }
 
-    /// A request with the headers that each must have, and no body.
+    /// Builds a request with setec's required headers and no body.
     pub fn request(&self, method: &str) -> RequestBuilder {
         self.bare(reqwest::Method::POST, &format!("/api/{method}"))
             .header(CONTENT_TYPE, "application/json")
             .header("Sec-X-Tailscale-No-Browsers", "setec")
     }
 
-    /// A request without any headers.
+    /// Builds a request without any headers.
     pub fn bare(&self, method: reqwest::Method, path: &str) -> RequestBuilder {
         let call = self.calls.fetch_add(1, Ordering::Relaxed);
         let node = &self.nodes[call % self.nodes.len()];
@@ -98,35 +98,35 @@ impl Setec {
 }
 
 impl Answer {
-    /// Itself.
+    /// Asserts the status and returns the response.
     ///
     /// # Panics
-    /// With the body, when the status is another.
+    /// If the status differs. The message includes the body.
     #[track_caller]
     pub fn expect(self, status: u16) -> Self {
         assert_eq!(self.status, status, "{}", self.text());
         self
     }
 
-    /// Its body as text.
+    /// The body as text.
     pub fn text(&self) -> String {
         String::from_utf8_lossy(&self.body).into_owned()
     }
 
-    /// Its body as JSON.
+    /// The body as JSON.
     #[track_caller]
     pub fn json(&self) -> Value {
         serde_json::from_slice(&self.body).unwrap_or_else(|error| panic!("{error}: {}", self.text()))
     }
 
-    /// A header's value, or nothing.
+    /// A header's value, or an empty string if it is missing.
     pub fn header(&self, name: &str) -> &str {
         self.headers
             .get(name)
             .map_or("", |value| value.to_str().expect("our headers are ASCII"))
     }
 
-    /// The value in the answer of a `get`, and its version.
+    /// The value and version in a `get` response.
     #[track_caller]
     pub fn value(&self) -> (Vec<u8>, u64) {
         let json = self.json();
@@ -138,7 +138,7 @@ impl Answer {
     }
 }
 
-/// Sends a request and reads its answer whole.
+/// Sends a request and reads the whole response.
 pub async fn send(request: RequestBuilder) -> Answer {
     let response = request.send().await.expect("the node answers");
     let (status, headers) = (response.status().as_u16(), response.headers().clone());

@@ -1,4 +1,4 @@
-//! Tailscale's API call by call, as a bare HTTP client sees it, and machines that join as any program could have them do.
+//! A raw HTTP client for the Tailscale API, and devices that enrol without using the CLI.
 
 #![allow(dead_code, reason = "each test program uses a part of it")]
 
@@ -15,32 +15,32 @@ use std::{
     sync::{Arc, Mutex, PoisonError},
 };
 
-/// Who holds a key, and calls one node after the other.
+/// A Tailscale API client with an API key. It calls the nodes round-robin.
 #[derive(Clone)]
 pub struct Tailnet {
-    /// Without a certificate: only the key counts.
+    /// Has no client certificate, so that only the key authenticates.
     pub http: Setec,
     key: String,
     minted: Minted,
 }
 
-/// Every secret that was given out to callers, each once.
+/// The distinct keys and tokens that the API has issued to a group of clients.
 #[derive(Clone, Default)]
 pub struct Minted(Arc<Mutex<Vec<String>>>);
 
-/// A machine that is to join. Its key pair stays with it.
+/// A device that can enrol, with its private key.
 pub struct Machine {
     pub name: String,
     key_pair: KeyPair,
 }
 
 impl Tailnet {
-    /// Who holds a key that may do everything in this API.
+    /// A client whose key has the scope `all`.
     pub async fn full(cluster: &TestCluster) -> Self {
         Self::with_scopes(cluster, &["--scope", "all"]).await
     }
 
-    /// Who holds a key that an operator made with these options of `conclave keys create-api`.
+    /// A client whose key is created with these options of `conclave keys create-api`.
     pub async fn with_scopes(cluster: &TestCluster, options: &[&str]) -> Self {
         let minted = Minted::default();
         Self {
@@ -50,12 +50,12 @@ impl Tailnet {
         }
     }
 
-    /// Who holds another key, which was made the same way.
+    /// Like [`Self::with_scopes`], but shares this client's [`Minted`] list.
     pub async fn beside(&self, cluster: &TestCluster, options: &[&str]) -> Self {
         self.with(&api_key(cluster, &self.minted, options).await)
     }
 
-    /// Who holds another key.
+    /// A copy that uses another key.
     pub fn with(&self, key: &str) -> Self {
         Self {
             key: key.to_owned(),
@@ -63,7 +63,7 @@ impl Tailnet {
         }
     }
 
-    /// The same holder, who calls this node only.
+    /// A copy that calls only this node.
     pub fn at(&self, node: usize) -> Self {
         Self {
             http: self.http.at(node),
@@ -71,27 +71,27 @@ impl Tailnet {
         }
     }
 
-    /// What it presents.
+    /// The client's API key.
     pub fn key(&self) -> &str {
         &self.key
     }
 
-    /// The id of that, which stands in it.
+    /// The ID that is embedded in the API key.
     pub fn key_id(&self) -> &str {
         self.key.split('-').nth(2).expect("tskey-api-ID-…")
     }
 
-    /// What was given out to it and to those beside it.
+    /// The keys and tokens issued to this client and its copies.
     pub fn minted(&self) -> &Minted {
         &self.minted
     }
 
-    /// A request with the key as the user's name, as the document has it.
+    /// Builds a request with the key as the basic auth user name, as Tailscale documents it.
     pub fn request(&self, method: &str, path: &str) -> RequestBuilder {
         self.bare(method, path).basic_auth(&self.key, Some(""))
     }
 
-    /// A request without any headers.
+    /// Builds a request without any headers.
     pub fn bare(&self, method: &str, path: &str) -> RequestBuilder {
         let method = Method::from_bytes(method.as_bytes()).expect("a method");
         self.http.bare(method, &format!("/api/v2/{path}"))
@@ -122,13 +122,13 @@ impl Tailnet {
         answer
     }
 
-    /// Makes a key that enrols machines, and answers what is shown of it.
+    /// Creates an auth key and returns the response body.
     pub async fn auth_key(&self, create: Value) -> Value {
         let body = json!({ "capabilities": { "devices": { "create": create } } });
         self.post("tailnet/-/keys", body).await.expect(200).json()
     }
 
-    /// A token of an OAuth client, with all that the client has.
+    /// A client with an access token that has all of this OAuth client's scopes.
     pub async fn token(&self, client: &Value) -> Self {
         let body = format!("client_id={}&client_secret={}", id(client), secret(client));
         let request = self.bare("POST", "oauth/token");
@@ -138,7 +138,7 @@ impl Tailnet {
         self.with(answer.json()["access_token"].as_str().expect("a token"))
     }
 
-    /// Has a machine ask to be let in, with whatever key.
+    /// Requests enrolment of a device with this auth key.
     pub async fn join(&self, key: &str, machine: &Machine) -> Answer {
         self.ask_to_join(json!({
             "key": key, "csr": machine.request(), "name": machine.name, "kind": "linux",
@@ -151,7 +151,7 @@ impl Tailnet {
         send(request.body(body.to_string())).await
     }
 
-    /// The same where the node may die of it, or be down.
+    /// Sends a join request. Returns `None` if the node is down or dies.
     pub async fn try_to_join(&self, body: Value) -> Option<Answer> {
         let request = self
             .http
@@ -167,7 +167,7 @@ impl Tailnet {
         })
     }
 
-    /// The machines that joined, as the API shows them.
+    /// Lists the enrolled devices.
     pub async fn devices(&self) -> Vec<Value> {
         let listed = self.get("tailnet/-/devices").await.expect(200).json();
         listed["devices"].as_array().expect("a list").clone()
@@ -175,7 +175,7 @@ impl Tailnet {
 }
 
 impl Minted {
-    /// All of them.
+    /// All keys and tokens collected so far.
     pub fn all(&self) -> Vec<String> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
@@ -200,7 +200,7 @@ impl Minted {
 }
 
 impl Machine {
-    /// One with a new key pair.
+    /// A device with a new key pair.
     pub fn new(name: &str) -> Self {
         Self {
             name: name.to_owned(),
@@ -208,18 +208,18 @@ impl Machine {
         }
     }
 
-    /// The same with another key pair.
+    /// A device with the same name and a new key pair.
     pub fn with_another_key(&self) -> Self {
         Self::new(&self.name)
     }
 
-    /// What it sends: a certificate request.
+    /// The device's certificate signing request, as PEM.
     pub fn request(&self) -> String {
         let request = CertificateParams::default().serialize_request(&self.key_pair);
         request.expect("a request").pem().expect("by PEM")
     }
 
-    /// What it is known by once it was let in: as clients have it, in files.
+    /// Writes the certificate from a join response and the device's key to files.
     pub fn identity(&self, cluster: &TestCluster, joined: &Answer) -> Identity {
         let joined = joined.json();
         let file = |ending: &str| {
@@ -237,19 +237,19 @@ impl Machine {
     }
 }
 
-/// The id in an answer.
+/// The `id` field of a response.
 #[track_caller]
 pub fn id(shown: &Value) -> &str {
     shown["id"].as_str().unwrap_or_else(|| panic!("no id: {shown}"))
 }
 
-/// The whole key in an answer, which is shown only once.
+/// The full key in a creation response, which is the only place where it appears.
 #[track_caller]
 pub fn secret(shown: &Value) -> &str {
     shown["key"].as_str().unwrap_or_else(|| panic!("no key: {shown}"))
 }
 
-/// That a request is refused in the one form that clients read, with these words and no secret.
+/// Asserts an error in Tailscale's format that contains `words` and no key.
 #[track_caller]
 pub fn refused(answer: &Answer, status: u16, words: &str) {
     let text = answer.text();
@@ -263,7 +263,7 @@ pub fn refused(answer: &Answer, status: u16, words: &str) {
     }
 }
 
-/// A credential as a header has it.
+/// The value of a basic `Authorization` header.
 pub fn basic(user: &str, password: &str) -> String {
     format!("Basic {}", STANDARD.encode(format!("{user}:{password}")))
 }

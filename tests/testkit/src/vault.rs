@@ -1,4 +1,4 @@
-//! Vault's API call by call, as a bare HTTP client sees it.
+//! A raw HTTP client for the Vault API.
 
 use crate::{
     TestCluster,
@@ -7,7 +7,7 @@ use crate::{
 use reqwest::{Method, RequestBuilder, header::CONTENT_TYPE};
 use serde_json::{Value, json};
 
-/// Who holds a token, and calls one node after the other.
+/// A Vault client with a token. It calls the nodes round-robin.
 #[derive(Clone)]
 pub struct Vault {
     http: Setec,
@@ -15,22 +15,22 @@ pub struct Vault {
 }
 
 impl Vault {
-    /// Who holds the root token.
+    /// A client with the root token.
     pub fn root(cluster: &TestCluster) -> Self {
         let token = cluster.layout().root_token().expect("a root token");
         Self::holding(cluster, &token)
     }
 
-    /// Who holds this token.
+    /// A client with this token.
     pub fn holding(cluster: &TestCluster, token: &str) -> Self {
         Self {
-            // Without a certificate: only the token counts.
+            // No client certificate, so that only the token authenticates.
             http: Setec::new(cluster, None),
             token: token.to_owned(),
         }
     }
 
-    /// Who holds another token.
+    /// A copy that uses another token.
     pub fn with(&self, token: &str) -> Self {
         Self {
             token: token.to_owned(),
@@ -38,7 +38,7 @@ impl Vault {
         }
     }
 
-    /// The same holder, who calls this node only.
+    /// A copy that calls only this node.
     pub fn at(&self, node: usize) -> Self {
         Self {
             http: self.http.at(node),
@@ -46,12 +46,12 @@ impl Vault {
         }
     }
 
-    /// What it presents.
+    /// The client's token.
     pub fn token(&self) -> &str {
         &self.token
     }
 
-    /// Makes a token of what the request says, and answers its holder and its accessor.
+    /// Creates a token with these parameters. Returns a client that uses it, and its accessor.
     pub async fn create(&self, wanted: Value) -> (Self, String) {
         let answer = self.post("auth/token/create", wanted).await.expect(200).json();
         let said = |field: &str| answer["auth"][field].as_str().expect("a text").to_owned();
@@ -64,13 +64,13 @@ impl Vault {
         self.post(&path, json!({ "policy": text })).await.expect(204);
     }
 
-    /// A request with the token, below `/v1/`.
+    /// Builds a request below `/v1/` with the token.
     pub fn request(&self, method: &str, path: &str) -> RequestBuilder {
         self.without_token(method, path)
             .header("X-Vault-Token", &self.token)
     }
 
-    /// The same without.
+    /// Builds a request below `/v1/` without a token.
     pub fn without_token(&self, method: &str, path: &str) -> RequestBuilder {
         let method = Method::from_bytes(method.as_bytes()).expect("a method");
         self.http.bare(method, &format!("/v1/{path}"))
@@ -93,7 +93,7 @@ impl Vault {
         send(request.header(CONTENT_TYPE, "application/merge-patch+json")).await
     }
 
-    /// Writes a secret's fields, and answers the number of their version.
+    /// Writes a secret to the default mount, and returns the new version.
     pub async fn put(&self, name: &str, fields: Value) -> u64 {
         let answer = self
             .post(&format!("secret/data/{name}"), json!({ "data": fields }))
@@ -102,7 +102,7 @@ impl Vault {
         answer["data"]["version"].as_u64().expect("a version")
     }
 
-    /// A secret's fields and the number of their version.
+    /// Reads a secret's fields and version from the default mount.
     pub async fn fields(&self, name: &str) -> (Value, u64) {
         let answer = self.get(&format!("secret/data/{name}")).await.expect(200).json();
         let version = answer["data"]["metadata"]["version"].as_u64().expect("a version");

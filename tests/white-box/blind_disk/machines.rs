@@ -1,4 +1,4 @@
-//! Marked machines that join, and the keys that let them in.
+//! The Tailscale part of the workload: devices and keys with markers.
 
 use conclave_testkit::{
     TestCluster,
@@ -13,8 +13,8 @@ const PURPOSE: &str = "qzx-marked-purpose";
 
 pub const MARKS: [&str; 4] = [MACHINE, "qzx-marked-label", "qzx-marked-badge", PURPOSE];
 
-/// Makes keys of each kind, and has a machine join that calls, is changed and goes. Answers what was given out, and the ids by
-/// which it is known.
+/// Creates each kind of key, and enrols, uses, updates and deletes a device. Returns the issued credentials
+/// and their IDs.
 pub async fn workload(cluster: &TestCluster) -> Vec<String> {
     let tailnet = Tailnet::full(cluster).await.at(0);
     let create = json!({ "tags": [TAG], "ephemeral": true });

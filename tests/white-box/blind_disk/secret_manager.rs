@@ -1,4 +1,4 @@
-//! Marked secrets through Scaleway's API, whose secrets and versions say more of themselves than others do.
+//! The Scaleway part of the workload. Its secrets and versions have more metadata than those of other APIs.
 
 use super::{VALUE, requests};
 use base64::{Engine, engine::general_purpose::STANDARD};
@@ -6,7 +6,7 @@ use conclave_proto::{Permission, messages::CreateScalewayKey};
 use conclave_testkit::TestCluster;
 use serde_json::{Value, json};
 
-/// The id of the project that the root namespace is.
+/// The project ID of the root namespace.
 pub const PROJECT: &str = "7a1c3f52-9d4e-4b68-a0c7-5e2d8b91f364";
 const FOLDER: &str = "qzx-marked-folder";
 const TITLE: &str = "qzx-marked-title";
@@ -14,9 +14,9 @@ const RENAMED: &str = "qzx-marked-successor";
 const DESCRIPTION: &str = "qzx-marked-description";
 const TAG: &str = "qzx-marked-tag";
 const REMARK: &str = "qzx-marked-remark";
-/// A word of the product, which no disk needs.
+/// A secret type. It occurs in the product, but must not be stored in plaintext.
 const KIND: &str = "database_credentials";
-/// As Python's SDK sends it.
+/// An expiry time, in the format of the Python SDK.
 const END: &str = "2097-02-03T04:05:06.789012";
 
 pub const MARKS: [&str; 9] = [
@@ -31,7 +31,7 @@ pub const MARKS: [&str; 9] = [
     END,
 ];
 
-/// Makes, reads, changes and deletes secrets. Answers the keys that it was given for that.
+/// Creates, reads, updates and deletes secrets. Returns the API keys that were issued.
 pub async fn workload(cluster: &TestCluster, http: &reqwest::Client) -> Vec<String> {
     let wanted = CreateScalewayKey {
         project_id: Some(PROJECT.to_owned()),

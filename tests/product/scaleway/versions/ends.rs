@@ -1,4 +1,4 @@
-//! How versions end: by time, or once they were accessed, whichever API that was.
+//! Ephemeral versions, which expire at a time or after one access through any API.
 
 use super::versions_of;
 use conclave_testkit::{
@@ -45,7 +45,7 @@ async fn a_read_through_any_api_uses_up_a_single_access_version() {
             .expect(200)
     };
 
-    // A look is no access. Any API's reader uses it up.
+    // Reading metadata is not an access. A read through any API uses the version up.
     scaleway.get(&format!("{versions}/1")).await.expect(200);
     scaleway.data(id(&secret), "1").await;
     used_up().await;
@@ -56,7 +56,7 @@ async fn a_read_through_any_api_uses_up_a_single_access_version() {
     assert_eq!(vault.fields("once").await.0, json!({ "n": 1 }));
     used_up().await;
 
-    // Enabled again, it follows the policy as that is by now.
+    // A re-enabled version follows the current policy.
     let policy = json!({ "ephemeral_policy": { "time_to_live": "3600s", "action": "delete" } });
     scaleway
         .patch(&format!("secrets/{}", id(&secret)), policy)
@@ -82,7 +82,7 @@ async fn a_read_through_any_api_uses_up_a_single_access_version() {
         .json();
     assert_eq!(shown["status"], "scheduled_for_deletion");
 
-    // Of a hundred, one gets it.
+    // Exactly one of a hundred concurrent readers gets the value.
     let secret = scaleway.create("contended", once("delete")).await;
     scaleway.add(id(&secret), b"x").await;
     let answers = race(scaleway, id(&secret), &[0, 1, 2], &Notify::new()).await;
@@ -167,7 +167,8 @@ async fn a_version_can_have_its_own_expiry() {
     scaleway.get(&format!("{path}/access")).await.expect(412);
 }
 
-/// The leader dies while all of them ask. Nobody else gets what one got, and what nobody got is still there.
+/// The leader is killed during the race. No version is returned twice, and a version that was not returned is
+/// still readable.
 #[tokio::test]
 async fn one_gets_what_can_be_accessed_once_also_while_the_leader_dies() {
     const SECRETS: usize = 8;
@@ -213,7 +214,7 @@ async fn one_gets_what_can_be_accessed_once_also_while_the_leader_dies() {
     }
 }
 
-/// Asks for a secret's latest version a hundred times at once. `None`: no answer came.
+/// Sends a hundred concurrent reads of a secret's latest version. `None` means that no response arrived.
 async fn race(scaleway: &Scaleway, secret: &str, nodes: &[usize], answered: &Notify) -> Vec<Option<Answer>> {
     let racing = (0..100).map(|racer| {
         let at = scaleway.at(nodes[racer % nodes.len()]);

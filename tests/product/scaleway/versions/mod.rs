@@ -1,4 +1,4 @@
-//! A secret's versions, which every API reads.
+//! Secret versions in the Scaleway API, and how the other APIs see them.
 
 mod ends;
 mod wrong;
@@ -20,7 +20,7 @@ async fn invalid_requests_are_rejected() {
     wrong_requests(&Scaleway::full(&cluster).await).await;
 }
 
-/// Where a secret's versions are.
+/// The path of a secret's versions.
 fn versions_of(secret: &Value) -> String {
     format!("secrets/{}/versions", id(secret))
 }
@@ -37,7 +37,7 @@ async fn a_version_is_created_disabled_deleted_and_restored() {
     let first = scaleway.post(&versions, said).await.expect(200);
     let created_at = first.json()["created_at"].as_str().expect("a time").to_owned();
     assert_eq!(created_at.len(), "2026-01-01T00:00:00.000000Z".len());
-    // The fields, their order and what stands for nothing are those of the real service's recorded answers.
+    // The fields, their order and their empty values match recorded responses of the real service.
     let secret_id = id(&secret);
     assert_eq!(
         first.text(),
@@ -82,7 +82,7 @@ async fn a_version_is_created_disabled_deleted_and_restored() {
         (&json!("Ynll"), &Value::Null)
     );
 
-    // `latest_enabled` names the version as it was before.
+    // `latest_enabled` is resolved before the change.
     let disabled = scaleway
         .post(&format!("{versions}/latest_enabled/disable"), json!({}))
         .await
@@ -119,12 +119,12 @@ async fn a_version_is_created_disabled_deleted_and_restored() {
         .expect(200)
         .json();
     assert_eq!(same["description"], "newest");
-    // Whoever changes what is said of a version updates it; whoever deletes or disables it does not.
+    // A new description changes `updated_at`. Deleting or disabling does not.
     let updated_at = &described["updated_at"];
     assert_ne!(updated_at, &described["created_at"]);
     assert_eq!(&same["updated_at"], updated_at);
 
-    // A deleted one keeps its number, and can come back.
+    // A deleted version keeps its number and can be restored.
     let answer = scaleway.delete(&format!("{versions}/2")).await.expect(204);
     assert!(answer.body.is_empty());
     let deleted = scaleway
@@ -132,7 +132,7 @@ async fn a_version_is_created_disabled_deleted_and_restored() {
         .await
         .expect(200)
         .json();
-    // Once more: the days to restore it in are counted from the first time.
+    // Deleting it again does not extend the restore period.
     scaleway.delete(&format!("{versions}/2")).await.expect(204);
     let again = scaleway.get(&format!("{versions}/2")).await.expect(200).json();
     assert_eq!(again, deleted);
@@ -258,7 +258,7 @@ async fn a_version_is_accessed_by_path() {
     }
 }
 
-/// Data is checked before it is stored, and of what is wrong only names are repeated.
+/// Data is validated before it is stored. Errors quote field names but no values.
 #[tokio::test]
 async fn data_must_match_the_type_of_its_secret() {
     let cluster = TestCluster::builder().nodes(1).start().await;
@@ -301,7 +301,7 @@ async fn data_must_match_the_type_of_its_secret() {
     }
 }
 
-/// Whoever disables, deletes or enables the newest version here decides what setec's and Vault's readers get.
+/// Disabling, deleting or enabling the newest version changes what the setec and Vault APIs return.
 #[tokio::test]
 async fn the_other_apis_read_the_latest_enabled_version() {
     let cluster = TestCluster::builder().nodes(1).start().await;
@@ -342,7 +342,7 @@ async fn the_other_apis_read_the_latest_enabled_version() {
         .await
         .expect(200);
     all_read(2).await;
-    // An older one changes nothing for them.
+    // Changing an older version does not affect them.
     scaleway
         .post(&format!("{versions}/1/disable"), json!({}))
         .await
@@ -359,7 +359,7 @@ async fn versions_written_by_other_apis_are_served() {
 
     let secret = scaleway.create("shared", json!({})).await;
     scaleway.add(id(&secret), b"first").await;
-    // Staged: setec's readers get it once somebody activates it, and those of `latest` at once.
+    // setec returns a staged version once it is activated, but `latest` returns it immediately.
     assert_eq!(setec.put("shared", b"staged").await, 2);
     let read = async || {
         setec
@@ -370,7 +370,7 @@ async fn versions_written_by_other_apis_are_served() {
     };
     assert_eq!(read().await, (b"first".to_vec(), 1));
     assert_eq!(scaleway.data(id(&secret), "latest").await, b"staged");
-    // One that is gone for good stays the latest: nobody gets an older value for it without having asked for that.
+    // A destroyed version stays the latest, so a reader never gets an older value without asking for it.
     setec
         .json("delete-version", json!({ "Name": "shared", "Version": 2 }))
         .await
@@ -400,7 +400,7 @@ async fn versions_written_by_other_apis_are_served() {
         .json();
     assert_eq!(deleted["status"], "scheduled_for_deletion");
 
-    // What another API made has an id here too.
+    // A secret from another API has an ID too.
     setec.put("of/setec", b"theirs").await;
     let path = "secrets-by-path/versions/latest/access?secret_path=/of&secret_name=setec";
     let found = scaleway.get(path).await.expect(200).json();
@@ -412,7 +412,7 @@ async fn versions_written_by_other_apis_are_served() {
     );
 }
 
-/// Whoever is answered before the version is disabled gets its data, and nobody after that.
+/// A read may return the data until the version is disabled, and never afterwards.
 #[tokio::test]
 async fn no_node_serves_a_version_after_it_was_disabled() {
     let cluster = TestCluster::builder().nodes(3).start().await;

@@ -1,4 +1,4 @@
-//! Requests about versions that are wrong.
+//! Invalid requests about versions.
 
 use super::versions_of;
 use base64::{Engine, engine::general_purpose::STANDARD};
@@ -8,7 +8,7 @@ use conclave_testkit::{
 };
 use serde_json::{Value, json};
 
-/// Each names what is wrong, and nothing of it is done.
+/// Checks that each error names the problem and that nothing changes.
 pub async fn wrong_requests(scaleway: &Scaleway) {
     let secret = scaleway.create("wrong", json!({})).await;
     let versions = versions_of(&secret);
@@ -62,7 +62,7 @@ pub async fn wrong_requests(scaleway: &Scaleway) {
         let answer = scaleway.post(&versions, body).await;
         assert_names(&answer, argument, argument);
     }
-    // As the service's own quickstart has it.
+    // The field name from Scaleway's own quickstart.
     let copied = scaleway.post(&versions, json!({ "your-data": "aGk=" })).await;
     assert_names(&copied, "data", "your-data");
     assert!(
@@ -126,7 +126,7 @@ pub async fn wrong_requests(scaleway: &Scaleway) {
     }
 }
 
-/// That a request was refused for this argument.
+/// Asserts an error about this argument.
 #[track_caller]
 pub fn assert_names(answer: &Answer, argument: &str, of: &str) {
     assert_eq!(answer.status, 400, "{of}: {}", answer.text());

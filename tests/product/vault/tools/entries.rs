@@ -1,5 +1,5 @@
-//! `conclave audit follow --format vault`: everything in it is read by the structures that OpenBao has for its own audit, and what
-//! stands in the place of an accessor is what `sys/audit-hash` answers.
+//! `conclave audit follow --format vault`. Its output parses with OpenBao's audit structures, and its hashed
+//! accessors match `sys/audit-hash`.
 
 use super::Vault;
 use conclave_testkit::{PATIENCE, TestCluster, setec::Setec};
@@ -11,8 +11,8 @@ use tokio::{
     time::timeout,
 };
 
-/// `AuditRequestEntry` and `AuditResponseEntry` of OpenBao 2.6.2 (`audit/format.go`) in one, with the fields that both have and
-/// those of either. No other field may be there, and none of another type.
+/// The union of `AuditRequestEntry` and `AuditResponseEntry` in OpenBao 2.6.2 (`audit/format.go`). Unknown
+/// fields and other types fail to parse.
 #[derive(Deserialize, Debug)]
 #[serde(deny_unknown_fields)]
 #[allow(dead_code)]
@@ -157,7 +157,7 @@ async fn existing_parsers_go_on_with_what_is_recorded() {
         assert!(!text.contains(secret), "{secret} stands there in clear");
     }
 
-    // What somebody did is found by what stands for the accessor.
+    // A token's requests can be found by its hashed accessor.
     let hashed = async |text: &str| {
         let hash = root
             .post("sys/audit-hash/conclave", json!({ "input": text }))
@@ -195,11 +195,11 @@ async fn existing_parsers_go_on_with_what_is_recorded() {
         ]
     );
 
-    // Alerts look for this.
+    // Alerts on root token use look for this.
     let by_root = entries.iter().filter(|entry| entry.auth.policies == ["root"]);
     assert!(by_root.count() > 2);
 
-    // So is who got a token, and who did not.
+    // Successful and failed logins can be found too.
     let new_accessor = hashed(new_accessor).await;
     let new_token = hashed(login["auth"]["client_token"].as_str().expect("a token")).await;
     let got = |entry: &&Entry| {
@@ -214,7 +214,7 @@ async fn existing_parsers_go_on_with_what_is_recorded() {
     assert_eq!(login.auth.client_token, new_token);
 }
 
-/// What the command writes, up to the answer to what was asked of this path.
+/// The command's output, up to the response entry for the path `last`.
 async fn followed(cluster: &TestCluster, last: &str) -> Vec<String> {
     let mut command = cluster.command();
     command

@@ -1,4 +1,4 @@
-//! Random bytes, hashes, passwords, quotas and the audit device.
+//! Random bytes, hashes, password policies, quotas and the audit device.
 
 mod entries;
 mod quotas;
@@ -51,7 +51,7 @@ async fn random_bytes_hashes_and_passwords_are_made_as_openbao_makes_them() {
     assert_eq!(data(root.post("sys/tools/hash", body.clone()).await)["sum"], abc);
     assert_eq!(data(root.post("sys/tools/hash/sha2-256", body).await)["sum"], abc);
 
-    // Passwords.
+    // Password policies.
     let listed = async || send(root.request("LIST", "sys/policies/password")).await;
     listed().await.expect(404);
     let missing = root.get("sys/policies/password/strict").await.expect(404);
@@ -80,7 +80,7 @@ async fn random_bytes_hashes_and_passwords_are_made_as_openbao_makes_them() {
         seen.push(text);
     }
 
-    // What no password satisfies is refused, and leaves what is there.
+    // An unsatisfiable policy is rejected, and the existing one stays.
     let impossible = json!({"policy": POLICY.replace("min-chars = 5", "min-chars = 9")});
     let refused = root.post("sys/policies/password/strict", impossible).await;
     says(
@@ -121,7 +121,7 @@ async fn there_is_one_audit_device_which_stays() {
     root.policy("all", "path \"sys/audit\" { capabilities = [\"read\"] }")
         .await;
     let (reader, _) = root.create(json!({"policies": ["all"]})).await;
-    // It wants `sudo`.
+    // This path requires `sudo`.
     reader.get("sys/audit").await.expect(403);
     says(
         &root.post("sys/audit-hash/file", json!({"input": "a"})).await,

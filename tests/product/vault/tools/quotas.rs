@@ -1,4 +1,4 @@
-//! Quotas: obeyed at every node, which counts by itself.
+//! Rate limit quotas. Every node enforces them with its own counters.
 
 use super::{Vault, says};
 use conclave_testkit::{
@@ -31,7 +31,7 @@ async fn whoever_is_over_a_quota_is_refused_at_each_node() {
 
     for node in 0..cluster.len() {
         let here = root.at(node);
-        // From here on it is known there.
+        // After this read, the node knows the quota.
         assert_eq!(data(here.get("sys/quotas/config").await), settings);
         let shown = data(here.get(&format!("{QUOTAS}/app")).await);
         let expected = json!({
@@ -49,7 +49,7 @@ async fn whoever_is_over_a_quota_is_refused_at_each_node() {
         assert_eq!(refused.header("x-ratelimit-limit"), "2");
         let retry_after: u64 = refused.header("retry-after").parse().expect("seconds");
         assert!((3_000..=3_600).contains(&retry_after), "{retry_after}");
-        // Whoever has no token is counted too, and others are not held up.
+        // Requests without a token count too, and other paths are unaffected.
         send(here.without_token("GET", "secret/data/app/a"))
             .await
             .expect(429);
@@ -59,7 +59,7 @@ async fn whoever_is_over_a_quota_is_refused_at_each_node() {
     let log = cluster.succeed(&["--json", "audit", "list", "--outcome", "denied"]);
     assert!(log.contains("a request over a vault quota"), "{log}");
 
-    // Once it is written anew counting begins anew.
+    // Rewriting the quota resets its counter.
     write(
         &root,
         "app",
@@ -87,7 +87,7 @@ async fn quotas_are_for_namespaces_mounts_paths_and_roles() {
     }
     root.post("sys/namespaces/ns", json!({})).await.expect(200);
 
-    // A quota moves with its mount, and goes and comes back with it.
+    // A quota follows its mount when that is moved, disabled or restored.
     write(
         &root,
         "team",
@@ -108,7 +108,7 @@ async fn quotas_are_for_namespaces_mounts_paths_and_roles() {
     cluster.succeed(&["mount", "restore", "other/team"]);
     assert_eq!(listed(&root).await, json!(["team"]));
 
-    // Each role has its own, and whoever has none is counted with the mount's.
+    // A role's quota is separate. Logins with other roles count against the mount's quota.
     let mut ids = Vec::new();
     for role in ["web", "batch"] {
         let path = format!("auth/approle/role/{role}");
@@ -135,7 +135,8 @@ async fn quotas_are_for_namespaces_mounts_paths_and_roles() {
     ];
     assert_eq!(statuses, [200, 429, 200, 200]);
 
-    // A namespace's holds for all in it that has none. It is written from above.
+    // A namespace's quota covers everything in it without a more specific one. It is written in the root
+    // namespace.
     says(
         &root.post(&format!("ns/{QUOTAS}/own"), json!({"rate": 1})).await,
         "only available in root namespace",
