@@ -149,7 +149,7 @@ async fn a_reload_locks_nobody_out() {
     }
     let log = requests::log(&cluster, 0);
     assert!(log.contains("give nobody the right `operate`"), "{log}");
-    // A node starts with empty grants and warns. It loads them automatically once the file has some.
+    // Empty or missing grants only cause a warning. A file that appears later is loaded automatically.
     cluster.stop(0).await;
     fs::write(&grants, "").expect("the grants");
     let checked = check(&cluster);
@@ -177,7 +177,7 @@ async fn a_reload_locks_nobody_out() {
         answers(&cluster).await
     })
     .await;
-    // A node that is configured to watch the file also reloads it automatically.
+    // With `grants.follow`, later changes are loaded automatically too.
     fs::write(&grants, others).expect("the grants");
     eventually("the operator has none", PATIENCE, async || {
         match cluster.status(0).await {

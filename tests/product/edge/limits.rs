@@ -179,7 +179,6 @@ async fn requests_per_second_per_principal_are_limited() {
 #[tokio::test]
 async fn a_connection_over_the_limit_waits() {
     let cluster = &start_with_principals().await;
-    // Earlier connections may take a moment to close.
     let mut open = Vec::new();
     for source in 0..CONNECTIONS {
         open.push(Raw::open(cluster, 40 + source as u8).await.expect("a connection"));

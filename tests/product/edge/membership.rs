@@ -86,7 +86,7 @@ async fn members_come_go_and_are_replaced() {
     .await;
     wait_for_voters(&cluster, &["node-1", "node-2", "node-3", "node-4"]).await;
 
-    // Remove the fourth node, which works even if it gets the request itself. It then stops participating.
+    // Remove the fourth node. This needs `--yes`, and works even if that node gets the request itself.
     let refused = run(&cluster, &["cluster", "remove", "node-4"]).await;
     assert_eq!(refused.status.code(), Some(2), "nobody can be asked: {refused:?}");
     done(run(&cluster, &["cluster", "remove", "node-4", "--yes"]).await);

@@ -280,7 +280,7 @@ async fn callers(scaleway: &Scaleway, secret: &Value) {
             "{key:?}"
         );
     }
-    // The body plays no part in authentication.
+    // An unsupported method is rejected before authentication and before the body is parsed.
     let request = scaleway
         .bare("POST", &path)
         .header(CONTENT_TYPE, "application/json");

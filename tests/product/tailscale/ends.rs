@@ -101,7 +101,7 @@ async fn keys_end_by_themselves_and_make_room() {
     assert_eq!(shown["invalid"], true, "{shown}");
 }
 
-/// Checks that a used single-use key is shown as invalid, and as revoked only once it is deleted.
+/// Checks that a used single-use key is shown as invalid, but not as revoked.
 async fn a_used_key_is_shown_as_invalid(tailnet: &Tailnet) -> Value {
     let key = tailnet.auth_key(json!({ "preauthorized": true })).await;
     tailnet

@@ -9,7 +9,7 @@ async fn prefixes_select_the_same_tokens_as_their_paths_do() {
     let (cluster, root) = start().await;
     enable_approle(&root, json!({})).await;
     let mut tokens = Vec::new();
-    // The operator's root token is not in the prefix index, like tokens stored by 96c3294.
+    // The operator's root token is not in the prefix index, like tokens from before the index existed.
     let unindexed = cluster.succeed(&["vault", "root-token"]);
     tokens.push(("auth/token/root".to_owned(), root.with(unindexed.trim())));
     for _ in 0..2 {

@@ -284,7 +284,7 @@ async fn untidy_paths(cluster: &TestCluster, vault: &Vault) {
             "secret/./data/../data/there?version=1",
             "secret/data/there?version=1",
         ),
-        // Dot segments cannot reach another API without a redirect.
+        // Dot segments cannot leave `/v1/`.
         ("../api/get", "api/get"),
     ] {
         let token = vault.token();
