@@ -62,7 +62,7 @@ async fn two_nodes_clocks_an_hour_apart() {
 }
 
 #[tokio::test]
-async fn a_wrong_clock_never_leads_also_after_the_leader_died() {
+async fn a_node_with_a_wrong_clock_is_not_elected_after_a_failover() {
     let mut cluster = TestCluster::builder().nodes(3).with_faults().start().await;
     let client = cluster.client();
     let leader = cluster.leader().await;

@@ -11,10 +11,10 @@ use std::{
 };
 
 /// Long enough for several elections.
-const OBSERVED: Duration = Duration::from_secs(5);
+const OBSERVATION_TIME: Duration = Duration::from_secs(5);
 
 #[tokio::test]
-async fn a_wiped_disk_and_yesterdays_rejoin_as_new_incarnations() {
+async fn wiped_and_stale_disks_rejoin_as_new_incarnations() {
     let mut cluster = TestCluster::builder().nodes(3).start().await;
     let load = Load::start(&cluster, 4);
     load.wait_for_more(50).await;
@@ -26,7 +26,7 @@ async fn a_wiped_disk_and_yesterdays_rejoin_as_new_incarnations() {
     cluster.kill(wiped).await;
     fs::remove_dir_all(&cluster.node(wiped).data_dir).expect("the disk is wiped");
     cluster.spawn(wiped);
-    takes_its_place(&cluster, wiped, &mut used).await;
+    wait_until_rejoined(&cluster, wiped, &mut used).await;
 
     // A stale disk: a copy from before many writes.
     let yesterday = cluster.path().join("yesterday");
@@ -55,7 +55,7 @@ async fn a_wiped_disk_and_yesterdays_rejoin_as_new_incarnations() {
     fs::remove_dir_all(&data_dir).expect("the disk is taken out");
     copy_directory(&yesterday, &data_dir);
     cluster.spawn(old);
-    takes_its_place(&cluster, old, &mut used).await;
+    wait_until_rejoined(&cluster, old, &mut used).await;
     let log = fs::read_to_string(&cluster.node(old).log).expect("its log");
     assert!(log.contains("older than what node"), "it does not say why");
 
@@ -66,7 +66,7 @@ async fn a_wiped_disk_and_yesterdays_rejoin_as_new_incarnations() {
 }
 
 #[tokio::test]
-async fn another_clusters_disk_is_refused() {
+async fn a_disk_of_another_cluster_is_rejected() {
     // All test clusters have the same cluster and node names, so only the disk is foreign.
     let mut other = TestCluster::builder().nodes(3).start().await;
     for node in 0..3 {
@@ -149,7 +149,7 @@ async fn two_wipes_lose_nothing() {
     })
     .await;
     let from = Instant::now();
-    while from.elapsed() < OBSERVED {
+    while from.elapsed() < OBSERVATION_TIME {
         for node in [second, third] {
             let status = cluster.status(node).await.expect("it answers");
             // The node with the entry may still be reported as the leader of its term.
@@ -163,7 +163,7 @@ async fn two_wipes_lose_nothing() {
 
     // The cluster recovers when the only node with the entry returns.
     cluster.spawn(first);
-    takes_its_place(&cluster, second, &mut used).await;
+    wait_until_rejoined(&cluster, second, &mut used).await;
     let client = cluster.client();
     for (name, value) in [("app/before", &b"first"[..]), ("app/key", b"on two")] {
         let got = client.get(name, None).await.expect("it is there");
@@ -178,7 +178,7 @@ async fn ids(cluster: &TestCluster) -> BTreeSet<u64> {
 }
 
 /// Waits until a node has replaced its old incarnation as a voter, under an ID that was never used before.
-async fn takes_its_place(cluster: &TestCluster, node: usize, used: &mut BTreeSet<u64>) {
+async fn wait_until_rejoined(cluster: &TestCluster, node: usize, used: &mut BTreeSet<u64>) {
     let name = &cluster.node(node).name;
     let id = eventually("the node takes its predecessor's place", PATIENCE, async || {
         let members = cluster

@@ -23,11 +23,11 @@ const JOINERS: usize = 64;
 /// `cluster.staleness_bound_ms`'s default.
 pub const BOUND: Duration = Duration::from_secs(2);
 /// Allowance for the delivery of a response that was decided within the bound.
-const ON_ITS_WAY: Duration = Duration::from_millis(500);
+const DELIVERY_MARGIN: Duration = Duration::from_millis(500);
 const HOUR_MS: i64 = 3_600_000;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn keys_and_machines_outlive_faults() {
+async fn keys_and_devices_survive_faults() {
     let mut cluster = TestCluster::builder()
         .nodes(3)
         .production()
@@ -41,16 +41,16 @@ async fn keys_and_machines_outlive_faults() {
     let tailnet = Tailnet::full(&cluster).await;
     cluster.client().put(NAME, b"first").await.expect("a put");
 
-    one_of_many_is_let_in(&mut cluster, &tailnet).await;
-    who_lost_the_answer_gets_it_again(&mut cluster, &tailnet).await;
-    guessing::hurts_nobody_else(&cluster, &tailnet).await;
-    a_node_that_is_cut_off(&cluster, &tailnet).await;
-    nothing_else_changes_them(&mut cluster, &tailnet).await;
+    a_single_use_key_admits_one_device(&mut cluster, &tailnet).await;
+    a_lost_join_response_can_be_fetched_again(&mut cluster, &tailnet).await;
+    guessing::guessing_does_not_affect_other_clients(&cluster, &tailnet).await;
+    a_partitioned_node_rejects_deleted_devices(&cluster, &tailnet).await;
+    keys_and_devices_survive_maintenance(&mut cluster, &tailnet).await;
     a_sealed_node_says_so(&mut cluster, &tailnet).await;
 }
 
 /// Many devices race for a single-use key, and the leader is killed midway.
-async fn one_of_many_is_let_in(cluster: &mut TestCluster, tailnet: &Tailnet) {
+async fn a_single_use_key_admits_one_device(cluster: &mut TestCluster, tailnet: &Tailnet) {
     let key = tailnet.auth_key(json!({ "tags": ["tag:ci"] })).await;
     let leader = cluster.leader().await;
     let mut joiners = JoinSet::new();
@@ -88,7 +88,7 @@ async fn one_of_many_is_let_in(cluster: &mut TestCluster, tailnet: &Tailnet) {
 }
 
 /// The node that admitted a device is killed before the device receives the response.
-async fn who_lost_the_answer_gets_it_again(cluster: &mut TestCluster, tailnet: &Tailnet) {
+async fn a_lost_join_response_can_be_fetched_again(cluster: &mut TestCluster, tailnet: &Tailnet) {
     let key = tailnet.auth_key(json!({ "tags": ["tag:ci"] })).await;
     let (machine, edge, other) = (Machine::new("unheard"), 1, 2);
     let asking = {
@@ -120,7 +120,7 @@ async fn who_lost_the_answer_gets_it_again(cluster: &mut TestCluster, tailnet: &
 
 /// A partitioned node deletes nothing. It rejects a device that another node deleted, except for polls within
 /// the staleness bound.
-async fn a_node_that_is_cut_off(cluster: &TestCluster, tailnet: &Tailnet) {
+async fn a_partitioned_node_rejects_deleted_devices(cluster: &TestCluster, tailnet: &Tailnet) {
     let (kept, key) = (
         tailnet.auth_key(json!({})).await,
         tailnet.auth_key(json!({ "tags": ["tag:ci"] })).await,
@@ -149,7 +149,10 @@ async fn a_node_that_is_cut_off(cluster: &TestCluster, tailnet: &Tailnet) {
             if unchanged(&asked.with_timeout(Duration::from_millis(500))).await {
                 polls += 1;
                 let after = deleted.elapsed();
-                assert!(after <= BOUND + ON_ITS_WAY, "a poll was answered after {after:?}");
+                assert!(
+                    after <= BOUND + DELIVERY_MARGIN,
+                    "a poll was answered after {after:?}"
+                );
             }
         }
         eprintln!("polls that the node that is cut off answered a deleted machine: {polls}");
@@ -181,7 +184,7 @@ async fn a_node_that_is_cut_off(cluster: &TestCluster, tailnet: &Tailnet) {
 }
 
 /// Keys and devices survive a restart, a snapshot install, a key rotation, and a clock that is an hour off.
-async fn nothing_else_changes_them(cluster: &mut TestCluster, tailnet: &Tailnet) {
+async fn keys_and_devices_survive_maintenance(cluster: &mut TestCluster, tailnet: &Tailnet) {
     let unused = tailnet.auth_key(json!({ "tags": ["tag:ci"] })).await;
     let reusable = tailnet
         .auth_key(json!({ "reusable": true, "tags": ["tag:ci"] }))
@@ -212,8 +215,8 @@ async fn nothing_else_changes_them(cluster: &mut TestCluster, tailnet: &Tailnet)
     let before = seen(0).await;
     assert!(before.iter().any(|device| device[1] == "ephemeral"), "{before:?}");
 
-    a_node_lacks_more_than_the_log_has(cluster, 2).await;
-    nobody_poses_as_a_node_that_is_down(cluster, tailnet, 2).await;
+    force_snapshot_catch_up(cluster, 2).await;
+    a_device_cannot_impersonate_a_stopped_node(cluster, tailnet, 2).await;
     cluster.restart(2).await;
     cluster.succeed(&["seal", "rotate"]);
     // The leader timestamps the writes.
@@ -256,7 +259,7 @@ async fn nothing_else_changes_them(cluster: &mut TestCluster, tailnet: &Tailnet)
 }
 
 /// Kills a node, and writes to the others until it can only catch up from a snapshot.
-async fn a_node_lacks_more_than_the_log_has(cluster: &mut TestCluster, node: usize) {
+async fn force_snapshot_catch_up(cluster: &mut TestCluster, node: usize) {
     let last = cluster.status(node).await.expect("its status").last_log_index;
     cluster.kill(node).await;
     let others: Vec<usize> = (0..cluster.len()).filter(|other| *other != node).collect();
@@ -285,7 +288,11 @@ async fn a_node_lacks_more_than_the_log_has(cluster: &mut TestCluster, node: usi
 
 /// A device cannot get a certificate for a node's public key, even from a node that has not connected to that
 /// node since it started.
-async fn nobody_poses_as_a_node_that_is_down(cluster: &mut TestCluster, tailnet: &Tailnet, down: usize) {
+async fn a_device_cannot_impersonate_a_stopped_node(
+    cluster: &mut TestCluster,
+    tailnet: &Tailnet,
+    down: usize,
+) {
     let asked = (down + 1) % cluster.len();
     cluster.stop(asked).await;
     cluster.restart(asked).await;

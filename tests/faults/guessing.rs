@@ -14,20 +14,20 @@ use std::{
 };
 
 /// A route on which a client guesses keys.
-struct Guessing {
+struct Guesser {
     route: &'static str,
     /// Each guesser has its own source address, so that each route is rate-limited separately.
     from: [u8; 4],
     guess: fn(RequestBuilder, &str) -> RequestBuilder,
 }
 
-const WAYS_TO_GUESS: [Guessing; 3] = [
-    Guessing {
+const GUESSERS: [Guesser; 3] = [
+    Guesser {
         route: "/api/v2/tailnet/-/keys",
         from: [127, 66, 0, 1],
         guess: |request, secret| request.bearer_auth(format!("tskey-api-{secret}")),
     },
-    Guessing {
+    Guesser {
         route: "/api/v2/oauth/token",
         from: [127, 66, 0, 2],
         guess: |request, secret| {
@@ -36,7 +36,7 @@ const WAYS_TO_GUESS: [Guessing; 3] = [
             request.body(form)
         },
     },
-    Guessing {
+    Guesser {
         route: "/conclave/v1/join",
         from: [127, 66, 0, 3],
         guess: |request, secret| {
@@ -48,11 +48,11 @@ const WAYS_TO_GUESS: [Guessing; 3] = [
 /// The default of `limits.unknown_keys_per_s_per_source`. The burst is ten times as large.
 const MISSES_PER_S: u64 = 10;
 /// The interval between a guesser's attempts.
-const GUESSED_EVERY: Duration = Duration::from_millis(10);
+const GUESS_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Checks that guessers are rate-limited on every route and are not audited, while other clients join without
 /// delay.
-pub async fn hurts_nobody_else(cluster: &TestCluster, tailnet: &Tailnet) {
+pub async fn guessing_does_not_affect_other_clients(cluster: &TestCluster, tailnet: &Tailnet) {
     let key = tailnet.auth_key(json!({ "tags": ["tag:ci"] })).await;
     let machine = Machine::new("honest");
     let joined = tailnet.join(secret(&key), &machine).await.expect(200);
@@ -75,7 +75,7 @@ pub async fn hurts_nobody_else(cluster: &TestCluster, tailnet: &Tailnet) {
         }
         (calls, longest)
     };
-    let guessing = join_all(WAYS_TO_GUESS.map(async |way| way.go_on(cluster, until).await));
+    let guessing = join_all(GUESSERS.map(async |way| way.go_on(cluster, until).await));
     let ((calls, longest), guessed) = tokio::join!(honest, guessing);
     let allowed = MISSES_PER_S * (began.elapsed().as_secs() + 1 + 10);
     let written = index().await - before;
@@ -91,7 +91,7 @@ pub async fn hurts_nobody_else(cluster: &TestCluster, tailnet: &Tailnet) {
     assert!(written < 30, "{written} entries");
 }
 
-impl Guessing {
+impl Guesser {
     /// Guesses until `until` has passed and the rate limit has applied. Returns how many guesses were
     /// rejected as wrong and how many were rate-limited.
     async fn go_on(&self, cluster: &TestCluster, until: Instant) -> (u64, u64) {
@@ -100,7 +100,7 @@ impl Guessing {
             format!("{}{}", cluster.api(0), self.route),
         );
         let (mut refused, mut slowed_down) = (0, 0);
-        let mut pace = tokio::time::interval(GUESSED_EVERY);
+        let mut pace = tokio::time::interval(GUESS_INTERVAL);
         while Instant::now() < until || slowed_down == 0 {
             assert!(Instant::now() < until + PATIENCE, "{}: {refused}", self.route);
             pace.tick().await;

@@ -4,14 +4,14 @@
 //!
 //! May depend on the testkit and on the storage crates, whose files some tests corrupt.
 
-mod behind;
 mod clocks;
-mod damage;
+mod corruption;
+mod disk_space;
 mod disks;
 mod enrolment;
+mod graceful_shutdown;
 mod guessing;
-mod hand_over;
 mod kills;
 mod partition;
 mod power_cut;
-mod space;
+mod snapshot_catch_up;

@@ -10,21 +10,21 @@ const NAME: &str = "app/key";
 /// `cluster.staleness_bound_ms`'s default.
 const BOUND: Duration = Duration::from_secs(2);
 /// Allowance for the delivery of a response that was decided within the bound.
-const ON_ITS_WAY: Duration = Duration::from_millis(250);
+const DELIVERY_MARGIN: Duration = Duration::from_millis(250);
 /// Long enough for several elections.
-const OBSERVED: Duration = Duration::from_secs(3);
+const OBSERVATION_TIME: Duration = Duration::from_secs(3);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_cut_off_from_both_followers() {
-    a_leader_is_cut_off(3, 0).await;
+async fn a_leader_is_partitioned_from_both_followers() {
+    partition_the_leader(3, 0).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_and_one_follower_cut_off_from_three() {
-    a_leader_is_cut_off(5, 1).await;
+async fn a_leader_and_one_follower_are_partitioned_from_three_nodes() {
+    partition_the_leader(5, 1).await;
 }
 
-async fn a_leader_is_cut_off(nodes: usize, followers: usize) {
+async fn partition_the_leader(nodes: usize, followers: usize) {
     let cluster = TestCluster::builder().nodes(nodes).with_network().start().await;
     assert_eq!(cluster.client().put(NAME, b"first").await, Ok(1));
     let leader = cluster.leader().await;
@@ -40,7 +40,7 @@ async fn a_leader_is_cut_off(nodes: usize, followers: usize) {
     let cut = Instant::now();
     let watched = minority
         .iter()
-        .map(|node| watch_cut_off(cluster.client_of(*node), cut));
+        .map(|node| probe_partitioned_node(cluster.client_of(*node), cut));
     let watched = futures::future::join_all(watched);
     let outside = async {
         let (next, next_term) = leader_among(&cluster, &majority).await;
@@ -68,7 +68,7 @@ async fn a_leader_is_cut_off(nodes: usize, followers: usize) {
         Ok(())
     })
     .await;
-    while returned.elapsed() < OBSERVED {
+    while returned.elapsed() < OBSERVATION_TIME {
         for node in 0..nodes {
             let status = cluster.status(node).await.expect("it answers");
             assert_eq!(status.term, next_term, "an election was held after the return");
@@ -83,7 +83,7 @@ async fn a_leader_is_cut_off(nodes: usize, followers: usize) {
 
 /// Sends reads, writes and polls to a partitioned node until well after the staleness bound. Returns how many
 /// polls it answered.
-async fn watch_cut_off(client: Client, cut: Instant) -> usize {
+async fn probe_partitioned_node(client: Client, cut: Instant) -> usize {
     let patient = client.with_timeout(BOUND * 3);
     let disclosure = patient.get(NAME, None);
     let write = patient.put("app/cut-off", b"never acknowledged");
@@ -93,7 +93,10 @@ async fn watch_cut_off(client: Client, cut: Instant) -> usize {
         while cut.elapsed() < BOUND * 2 {
             if unchanged(&impatient).await {
                 let after = cut.elapsed();
-                assert!(after <= BOUND + ON_ITS_WAY, "a poll was answered after {after:?}");
+                assert!(
+                    after <= BOUND + DELIVERY_MARGIN,
+                    "a poll was answered after {after:?}"
+                );
                 answered += 1;
             } else {
                 tokio::time::sleep(Duration::from_millis(10)).await;

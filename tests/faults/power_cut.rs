@@ -62,7 +62,7 @@ async fn without_syncing_a_power_cut_loses_what_was_acknowledged() {
     let ledger = load.stop().await;
     cluster.cut_power(&[0, 1, 2]).await;
     (0..cluster.len()).for_each(|node| cluster.spawn(node));
-    let losses = losses_once_decided(&mut cluster, &ledger).await;
+    let losses = lost_writes_after_restart(&mut cluster, &ledger).await;
     assert!(
         !losses.is_empty(),
         "all puts survived: the power cut cuts nothing"
@@ -76,7 +76,7 @@ async fn without_syncing_a_power_cut_loses_what_was_acknowledged() {
 
 /// The fault layer undoes every creation, rename and removal since the directory's last sync.
 #[test]
-fn the_layer_takes_names_whose_directories_were_not_synced() {
+fn the_fault_layer_reverts_unsynced_directory_entries() {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let layer = FaultLayer::new(folder.path());
     let data = folder.path().join("data");
@@ -117,7 +117,7 @@ fn the_layer_takes_names_whose_directories_were_not_synced() {
 
 /// The fault layer restores the bytes that were overwritten since the file's last sync.
 #[test]
-fn the_layer_takes_bytes_that_were_written_over() {
+fn the_fault_layer_reverts_unsynced_overwrites() {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let layer = FaultLayer::new(folder.path());
     let data = folder.path().join("data");
@@ -171,7 +171,7 @@ async fn without_syncing_directories_a_power_cut_loses_what_was_acknowledged() {
 }
 
 /// Returns the lost writes once the cluster is ready. If a node refuses to start, all writes are lost.
-async fn losses_once_decided(cluster: &mut TestCluster, ledger: &Ledger) -> Vec<String> {
+async fn lost_writes_after_restart(cluster: &mut TestCluster, ledger: &Ledger) -> Vec<String> {
     let client = cluster.client().with_timeout(Duration::from_secs(5));
     let put = eventually(
         "the cluster serves, or a node refuses to",

@@ -20,7 +20,7 @@ struct Auditor {
 }
 
 #[tokio::test]
-async fn others_find_each_record_in_the_folder_and_what_was_altered() {
+async fn third_party_code_verifies_a_mirror_and_detects_tampering() {
     let Some(module) = GoModule::find("tlog-go", "a mirror of the audit, read by Go's own packages") else {
         return;
     };
@@ -54,7 +54,7 @@ async fn others_find_each_record_in_the_folder_and_what_was_altered() {
 }
 
 #[tokio::test]
-async fn a_mirror_shows_which_past_is_another() {
+async fn a_mirror_detects_a_conflicting_history() {
     let auditor = Auditor::with_history().await;
     auditor.update();
     let (mirror, bundle) = (auditor.mirror.to_str(), auditor.bundle.to_str());
@@ -91,7 +91,7 @@ async fn a_mirror_shows_which_past_is_another() {
 }
 
 #[tokio::test]
-async fn any_node_serves_the_tree_and_many_tiles_share_a_record() {
+async fn any_node_serves_tiles_and_their_reads_are_aggregated() {
     const READ_AGAIN: u32 = 100;
     let mut cluster = TestCluster::builder()
         .production()

@@ -29,7 +29,7 @@ struct Bundle {
 }
 
 #[tokio::test]
-async fn an_export_is_verified_and_tampering_is_named() {
+async fn an_export_is_verified_and_tampering_is_reported() {
     let auditor = Auditor::with_history().await;
     let all = auditor.export("all", &[]);
     let records = all.records().len();
@@ -262,7 +262,7 @@ async fn every_node_signs_and_a_majority_is_enough() {
 }
 
 #[tokio::test]
-async fn a_node_signs_no_other_history_than_its_own() {
+async fn a_node_does_not_sign_a_conflicting_history() {
     let mut auditor = Auditor::new(1).await;
     let data_dir = auditor.cluster.node(0).data_dir.clone();
     let yesterday = auditor.cluster.path().join("yesterday");
@@ -312,7 +312,7 @@ async fn a_node_signs_no_other_history_than_its_own() {
 }
 
 #[tokio::test]
-async fn gos_package_for_signed_notes_agrees() {
+async fn the_go_note_package_verifies_checkpoints() {
     let Some(module) = GoModule::find("tlog-go", "checkpoints, opened by Go's own package") else {
         return;
     };
@@ -331,7 +331,7 @@ async fn gos_package_for_signed_notes_agrees() {
 }
 
 #[tokio::test]
-async fn a_verifier_without_our_code_agrees() {
+async fn the_independent_python_verifier_agrees() {
     if !has_python() {
         return skip("docs/verify_audit.py: it needs Python 3 with the package cryptography");
     }
@@ -370,7 +370,7 @@ async fn a_verifier_without_our_code_agrees() {
 }
 
 #[tokio::test]
-async fn an_archive_has_each_record_once_whatever_is_killed_and_pruned() {
+async fn an_archive_has_each_entry_once_despite_kills_and_pruning() {
     let cluster = TestCluster::builder()
         .setting("audit.at_limit", "prune-archived")
         .setting("audit.keep_days", "30")
@@ -501,7 +501,7 @@ async fn an_archive_has_each_record_once_whatever_is_killed_and_pruned() {
 /// An attacker who can write to the archive directory cannot cause unarchived entries to be pruned, and
 /// cannot remove the last entries undetected.
 #[tokio::test]
-async fn what_lies_in_an_archive_is_not_believed() {
+async fn the_content_of_an_archive_directory_is_not_trusted() {
     let auditor = Auditor::with_history().await;
     let previous = auditor.cluster.path().join("checkpoint");
     fs::write(&previous, auditor.cluster.succeed(&["audit", "checkpoint"])).expect("it is written");
@@ -562,7 +562,7 @@ async fn what_lies_in_an_archive_is_not_believed() {
 }
 
 #[tokio::test]
-async fn what_was_pruned_is_told_from_what_was_left_out() {
+async fn pruned_entries_are_distinguished_from_omitted_ones() {
     let cluster = TestCluster::builder()
         .nodes(1)
         .setting("audit.limit_bytes", "65536")
@@ -616,7 +616,7 @@ async fn what_was_pruned_is_told_from_what_was_left_out() {
 /// The leader archives. If its archive disk is not mounted, it does not start a new archive, and another node
 /// takes over.
 #[tokio::test]
-async fn nodes_archive_by_themselves_and_take_over_from_each_other() {
+async fn nodes_archive_automatically_and_fail_over() {
     let shared = tempfile::tempdir().expect("a folder");
     let (folder, unmounted) = (shared.path().join("archive"), shared.path().join("unmounted"));
     for folder in [&folder, &unmounted] {

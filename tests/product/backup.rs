@@ -169,7 +169,7 @@ async fn a_backup_taken_under_load_is_verified_and_restored() {
 }
 
 #[tokio::test]
-async fn the_last_node_goes_on_and_no_other_comes_back_into_it() {
+async fn a_cluster_is_recovered_from_its_last_node_and_rejects_old_members() {
     let mut cluster = TestCluster::builder().start().await;
     let load = Load::start(&cluster, 4);
     load.wait_for_more(200).await;
@@ -222,7 +222,7 @@ async fn the_last_node_goes_on_and_no_other_comes_back_into_it() {
 /// Without a key file. Restore and recovery need no keys, and the node then waits to be unsealed as after any
 /// start.
 #[tokio::test]
-async fn shares_open_what_was_recovered_and_what_was_restored() {
+async fn unseal_keys_work_after_recovery_and_restore() {
     let mut cluster = TestCluster::builder().nodes(1).sealed_by_shares().launch();
     let shares = cluster.open_with_shares().await;
     let put = async |cluster: &TestCluster, value: &str| {

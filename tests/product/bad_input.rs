@@ -44,7 +44,7 @@ async fn oversized_requests_are_rejected() {
 
 #[tokio::test]
 async fn invalid_native_requests_are_rejected() {
-    assert_harmless(async |_, setec| own_messages(setec).await).await;
+    assert_harmless(async |_, setec| invalid_native_requests(setec).await).await;
 }
 
 #[tokio::test]
@@ -54,13 +54,13 @@ async fn slow_and_incomplete_requests_time_out() {
 
 #[tokio::test]
 async fn invalid_http_is_rejected() {
-    assert_harmless(async |cluster, _| what_is_no_http(cluster).await).await;
+    assert_harmless(async |cluster, _| invalid_http(cluster).await).await;
 }
 
 #[tokio::test]
 async fn invalid_handshakes_and_certificates_are_rejected() {
     assert_harmless(async |cluster, _| {
-        what_is_no_tls(cluster).await;
+        invalid_tls(cluster).await;
         certificates(cluster).await;
     })
     .await;
@@ -68,7 +68,7 @@ async fn invalid_handshakes_and_certificates_are_rejected() {
 
 #[tokio::test]
 async fn the_cluster_port_rejects_what_is_not_a_node() {
-    assert_harmless(async |cluster, _| what_is_no_node(cluster).await).await;
+    assert_harmless(async |cluster, _| invalid_cluster_traffic(cluster).await).await;
 }
 
 #[tokio::test]
@@ -259,7 +259,7 @@ async fn sizes(cluster: &TestCluster, setec: &Setec) {
     assert_eq!(exchange(cluster, &post("get", &many, b"")).await.0, 431);
 }
 
-async fn own_messages(setec: &Setec) {
+async fn invalid_native_requests(setec: &Setec) {
     for (path, body, named) in [
         ("audit/list", "{", "EOF"),
         ("audit/list", "null", "object"),
@@ -392,7 +392,7 @@ async fn slow_and_half_sent_requests(cluster: &TestCluster) {
     }
 }
 
-async fn what_is_no_http(cluster: &TestCluster) {
+async fn invalid_http(cluster: &TestCluster) {
     for request in [
         &b"NONSENSE\r\n\r\n"[..],
         b"POST /api/get HTTP/7.0\r\n\r\n",
@@ -422,7 +422,7 @@ async fn what_is_no_http(cluster: &TestCluster) {
     assert_closes(stream).await;
 }
 
-async fn what_is_no_tls(cluster: &TestCluster) {
+async fn invalid_tls(cluster: &TestCluster) {
     let port = cluster.node(0).ports.api;
     let tcp = async || {
         TcpStream::connect(("127.0.0.1", port))
@@ -556,7 +556,7 @@ async fn certificates(cluster: &TestCluster) {
 }
 
 /// Sends invalid traffic to the cluster port.
-async fn what_is_no_node(cluster: &TestCluster) {
+async fn invalid_cluster_traffic(cluster: &TestCluster) {
     let node = cluster.node(0);
     let logged = || {
         let log = std::fs::read_to_string(&node.log).expect("the node's log");
@@ -678,10 +678,10 @@ async fn unharmed(cluster: &mut TestCluster, setec: &Setec) {
 const HAMMERED_S: u64 = 2;
 
 /// The pause between the authorized client's requests, which keeps it far below the rate limit.
-const AT_EASE: Duration = Duration::from_millis(20);
+const REQUEST_INTERVAL: Duration = Duration::from_millis(20);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_caller_without_rights_who_hammers_hurts_nobody() {
+async fn a_flood_of_denied_requests_does_not_affect_other_callers() {
     let cluster = TestCluster::builder()
         .nodes(3)
         .production()
@@ -739,7 +739,7 @@ async fn a_caller_without_rights_who_hammers_hurts_nobody() {
         let answer = app.json("get", json!({"Name": "app/key"})).await.expect(200);
         assert_eq!(answer.value(), (b"value".to_vec(), 1));
         calls += 1;
-        tokio::time::sleep(AT_EASE).await;
+        tokio::time::sleep(REQUEST_INTERVAL).await;
     }
     stop.store(true, Ordering::Relaxed);
     for task in hammering {

@@ -20,7 +20,7 @@ fn deployment(path: &str) -> PathBuf {
 }
 
 #[tokio::test]
-async fn kubernetes_takes_what_it_renders_and_nodes_their_configuration() {
+async fn the_chart_renders_valid_manifests_and_node_configuration() {
     let Some(module) = GoModule::find("helm-chart", "rendering the Helm chart") else {
         return;
     };

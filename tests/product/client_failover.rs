@@ -34,8 +34,8 @@ const HANGS_UP: &str = "";
 const SILENT: &str = "silent";
 
 #[tokio::test]
-async fn a_node_that_is_down_or_sealed_is_passed_over() {
-    let world = World::new();
+async fn the_client_skips_nodes_that_are_down_or_sealed() {
+    let world = MockCluster::new();
     let (sealed, serving) = (world.node(SEALED).await, world.node(VALUE).await);
     let client = world.client(&[world.nobody().await, sealed.address, serving.address]);
     assert_eq!(
@@ -52,8 +52,8 @@ async fn a_node_that_is_down_or_sealed_is_passed_over() {
 }
 
 #[tokio::test]
-async fn what_may_have_been_done_is_repeated_only_if_harmless() {
-    let world = World::new();
+async fn a_request_with_an_unknown_outcome_is_retried_only_if_idempotent() {
+    let world = MockCluster::new();
     for uncertain in [UNKNOWN, HANGS_UP] {
         let (first, second) = (world.node(uncertain).await, world.node(VALUE).await);
         let addresses = [first.address, second.address];
@@ -73,8 +73,8 @@ async fn what_may_have_been_done_is_repeated_only_if_harmless() {
 }
 
 #[tokio::test]
-async fn an_answer_is_an_answer() {
-    let world = World::new();
+async fn a_definite_error_is_not_retried() {
+    let world = MockCluster::new();
     for (answer, expected) in [
         (
             "HTTP/1.1 404 Not Found|no such secret",
@@ -113,8 +113,8 @@ async fn an_answer_is_an_answer() {
 }
 
 #[tokio::test]
-async fn when_nobody_serves_in_time_every_reason_is_given() {
-    let world = World::new();
+async fn a_timeout_reports_the_error_of_every_node() {
+    let world = MockCluster::new();
     let (sealed, nobody) = (world.node(SEALED).await, world.nobody().await);
     let client = world
         .client(&[sealed.address, nobody])
@@ -138,9 +138,9 @@ async fn when_nobody_serves_in_time_every_reason_is_given() {
 }
 
 #[tokio::test]
-async fn what_a_node_said_is_told_although_its_last_answer_did_not_come() {
-    let world = World::new();
-    let node = world.node_that_says(vec![SEALED, SILENT]).await;
+async fn an_earlier_error_is_reported_if_the_last_attempt_times_out() {
+    let world = MockCluster::new();
+    let node = world.node_with_responses(vec![SEALED, SILENT]).await;
     let client = world
         .client(&[node.address])
         .with_timeout(Duration::from_millis(1_500));
@@ -154,8 +154,8 @@ async fn what_a_node_said_is_told_although_its_last_answer_did_not_come() {
 }
 
 #[tokio::test]
-async fn a_node_of_another_authority_gets_no_request() {
-    let (ours, theirs) = (World::new(), World::new());
+async fn a_node_with_an_untrusted_certificate_gets_no_request() {
+    let (ours, theirs) = (MockCluster::new(), MockCluster::new());
     let node = theirs.node(VALUE).await;
     let client = ours
         .client(&[node.address])
@@ -169,8 +169,8 @@ async fn a_node_of_another_authority_gets_no_request() {
 
 /// During a client CA rotation, one node may trust the new CA while another does not yet.
 #[tokio::test]
-async fn a_certificate_is_given_up_only_where_every_node_refuses_it() {
-    let world = World::new();
+async fn a_certificate_error_is_final_only_if_every_node_rejects_it() {
+    let world = MockCluster::new();
     let (refusing, too) = (world.node_that_refuses().await, world.node_that_refuses().await);
     let everywhere = world.known_client(&[refusing.address, too.address]);
     let refused = everywhere.get("a", None).await.err();
@@ -210,7 +210,7 @@ async fn a_certificate_is_given_up_only_where_every_node_refuses_it() {
 }
 
 /// A CA, and a factory of mock nodes with its certificates.
-struct World {
+struct MockCluster {
     folder: tempfile::TempDir,
     authority: Authority,
 }
@@ -222,7 +222,7 @@ struct Node {
     refused: Arc<Notify>,
 }
 
-impl World {
+impl MockCluster {
     fn new() -> Self {
         let folder = tempfile::tempdir().expect("a temporary folder");
         let authority =
@@ -274,11 +274,11 @@ impl World {
 
     /// Starts a node that always sends `answer`: a status line and headers, then `|`, then the body.
     async fn node(&self, answer: &'static str) -> Node {
-        self.node_that_says(vec![answer]).await
+        self.node_with_responses(vec![answer]).await
     }
 
     /// Starts a node that sends these responses in order, and then repeats the last.
-    async fn node_that_says(&self, answers: Vec<&'static str>) -> Node {
+    async fn node_with_responses(&self, answers: Vec<&'static str>) -> Node {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a listener");
         self.serve(listener, self.acceptor(None), answers)
     }

@@ -12,7 +12,7 @@ use std::{
 
 /// `conclave bench` with each kind of request, closed-loop and at a fixed rate. It reports failed requests.
 #[tokio::test]
-async fn a_cluster_is_measured() {
+async fn bench_measures_each_kind_of_request() {
     let cluster = TestCluster::builder().nodes(1).start().await;
     let measure = |arguments: &[&str]| {
         let common = ["bench", "--json", "--clients", "4", "--duration-s", "1"];
@@ -338,7 +338,7 @@ async fn files_are_written_into_pipes_and_devices() {
 
 /// An empty value may be intended, or may come from a failed command in a pipeline.
 #[tokio::test]
-async fn an_empty_value_is_stored_and_told_of() {
+async fn an_empty_value_is_stored_with_a_warning() {
     let cluster = TestCluster::builder().nodes(1).start().await;
     let run = |arguments: &[&str]| run(cluster.command(), arguments, b"");
     let refused = run(&["put", "app/a", "--not-empty"]);
@@ -357,7 +357,7 @@ async fn an_empty_value_is_stored_and_told_of() {
 
 /// New names cannot contain invisible characters, but scripts can still read such names from the output.
 #[tokio::test]
-async fn no_new_name_looks_like_another() {
+async fn new_names_cannot_contain_invisible_characters() {
     let cluster = TestCluster::builder().nodes(1).start().await;
     for name in ["prod/pass\u{200b}word", "prod/\u{202e}drowssap"] {
         for command in [&["put", name][..], &["create-version", name, "3"]] {
@@ -417,7 +417,7 @@ async fn a_command_leaves_no_core_dump() {
 /// With `refuse-disclosures`, secret reads fail at the audit log's size limit, and all other operations
 /// continue.
 #[tokio::test]
-async fn a_full_audit_log_refuses_disclosures_where_that_was_chosen() {
+async fn a_full_audit_log_blocks_reads_with_refuse_disclosures() {
     let cluster = TestCluster::builder()
         .nodes(1)
         .setting("audit.limit_bytes", "65536")
@@ -465,7 +465,7 @@ async fn a_full_audit_log_refuses_disclosures_where_that_was_chosen() {
 
 /// Logs to a file are JSON, unless the human-readable format is configured.
 #[tokio::test]
-async fn logs_are_json_lines_unless_told_otherwise() {
+async fn logs_are_json_lines_by_default() {
     for (format, expected) in [("auto", true), ("human", false)] {
         let cluster = TestCluster::builder()
             .nodes(1)
@@ -486,7 +486,7 @@ async fn logs_are_json_lines_unless_told_otherwise() {
 }
 
 #[test]
-fn files_for_people_without_a_certificate_authority() {
+fn pki_commands_create_a_ca_and_certificates() {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let here = |arguments: &[&str]| {
         let mut command = Command::new(*PROGRAM);
@@ -547,7 +547,7 @@ key_file = "seal.key"
 
 /// Container health checks rely on this.
 #[tokio::test]
-async fn health_needs_no_certificate_and_fails_where_a_node_does_not_serve() {
+async fn health_needs_no_certificate_and_fails_for_an_unhealthy_node() {
     let mut cluster = TestCluster::builder().nodes(3).start().await;
     let health = |cluster: &TestCluster| run(cluster.command_as(None), &["health", "--json"], b"");
     let states = succeed(health(&cluster)).stdout;

@@ -17,7 +17,7 @@ use tokio::{
 };
 
 #[tokio::test]
-async fn programs_get_a_cluster_and_leave_nothing_behind() {
+async fn dev_starts_a_cluster_and_leaves_no_process_behind() {
     let outer = tempfile::tempdir().expect("a temporary folder");
     let folder = outer.path().join("dev");
     let mut dev = Dev::start(&folder, &["--nodes", "3"]);
@@ -165,7 +165,7 @@ fn api_key(announcement: &Announcement) -> String {
 const QUICK: Duration = Duration::from_secs(4);
 
 #[tokio::test]
-async fn ctrl_c_is_quick_and_no_node_complains() {
+async fn ctrl_c_stops_quickly_without_warnings() {
     let outer = tempfile::tempdir().expect("a temporary folder");
     let folder = outer.path().join("dev");
     // Repeat, because the behaviour depends on which node stops first.
@@ -185,7 +185,7 @@ async fn ctrl_c_is_quick_and_no_node_complains() {
 }
 
 #[tokio::test]
-async fn a_cluster_that_shares_open_is_opened_again() {
+async fn a_shamir_cluster_is_unsealed_after_a_restart() {
     let outer = tempfile::tempdir().expect("a temporary folder");
     let folder = outer.path().join("dev");
     let mut shares = Vec::new();
@@ -207,7 +207,7 @@ async fn a_cluster_that_shares_open_is_opened_again() {
 }
 
 #[test]
-fn a_strange_folder_is_never_touched() {
+fn an_unrelated_directory_is_never_modified() {
     let strange = tempfile::tempdir().expect("a temporary folder");
     fs::write(strange.path().join("thesis.txt"), "years of work").expect("a file");
     let output = BlockingCommand::new(*PROGRAM)

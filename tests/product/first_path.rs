@@ -6,7 +6,7 @@ use conclave_testkit::TestCluster;
 use std::time::Instant;
 
 #[tokio::test]
-async fn secrets_survive_the_leader() {
+async fn secrets_survive_a_failover() {
     let mut cluster = TestCluster::builder().nodes(3).start().await;
     let client = cluster.client();
 

@@ -17,9 +17,9 @@ use std::{
 };
 
 #[tokio::test]
-async fn what_is_deleted_there_is_deleted_here_and_can_be_undeleted() {
+async fn deleted_versions_are_imported_as_deleted_and_can_be_undeleted() {
     let cluster = TestCluster::builder().nodes(1).start().await;
-    let (here, there) = (Vault::root(&cluster), There::start().await);
+    let (here, there) = (Vault::root(&cluster), MockVault::start().await);
     let notes = cluster.path().join("undeleted");
     let undelete = ["--undelete", notes.to_str().expect("a path in UTF-8")];
     let import = async |more: &[&str]| -> Output {
@@ -97,9 +97,9 @@ async fn what_is_deleted_there_is_deleted_here_and_can_be_undeleted() {
 }
 
 #[tokio::test]
-async fn only_what_is_wanted_is_undeleted_and_nothing_stays_so_without_a_word() {
+async fn only_needed_versions_are_undeleted_and_leftovers_are_reported() {
     let cluster = TestCluster::builder().nodes(1).start().await;
-    let there = There::start().await;
+    let there = MockVault::start().await;
     let notes = cluster.path().join("undeleted");
     let undelete = ["--undelete", notes.to_str().expect("a path in UTF-8")];
 
@@ -117,11 +117,11 @@ async fn only_what_is_wanted_is_undeleted_and_nothing_stays_so_without_a_word() 
     there.now().fails_while_open = false;
 
     // Printing another secret's result fails while a version is undeleted.
-    there.now().other = Other::Listed;
+    there.now().other = SecondSecret::Listed;
     let full = File::options().write(true).open("/dev/full").expect("a device");
     let unprinted = there.import(&cluster, &undelete).stdout(full).status().await;
     assert_eq!(unprinted.expect("it runs").code(), Some(1));
-    assert_eq!(there.now().other, Other::None);
+    assert_eq!(there.now().other, SecondSecret::None);
     assert_eq!(there.now().open, None);
     assert_eq!(fs::read_dir(&notes).expect("a folder").count(), 0);
 
@@ -139,12 +139,12 @@ async fn only_what_is_wanted_is_undeleted_and_nothing_stays_so_without_a_word() 
 }
 
 /// A mock Vault with one secret. Of its three versions, only the second is not deleted.
-struct There {
+struct MockVault {
     server: StandIn,
-    does: Arc<Mutex<Does>>,
+    does: Arc<Mutex<MockState>>,
 }
 
-struct Does {
+struct MockState {
     /// The deleted versions, which include the newest.
     deleted: BTreeSet<u32>,
     /// The version that is temporarily undeleted.
@@ -153,28 +153,28 @@ struct Does {
     /// Whether reads of a value hang.
     is_silent: bool,
     fails_while_open: bool,
-    other: Other,
+    other: SecondSecret,
     /// Every version that has been undeleted.
     undeleted: Vec<u32>,
 }
 
 /// The state of a second secret, which the mock reports as gone while a version of the first is undeleted.
 #[derive(Clone, Copy, PartialEq, Debug)]
-enum Other {
+enum SecondSecret {
     None,
     Listed,
     Gone,
 }
 
-impl There {
+impl MockVault {
     async fn start() -> Self {
-        let does = Arc::new(Mutex::new(Does {
+        let does = Arc::new(Mutex::new(MockState {
             deleted: [1, 3].into(),
             open: None,
             may_delete: true,
             is_silent: false,
             fails_while_open: false,
-            other: Other::None,
+            other: SecondSecret::None,
             undeleted: Vec::new(),
         }));
         let doing = does.clone();
@@ -193,7 +193,7 @@ impl There {
         }
     }
 
-    fn now(&self) -> MutexGuard<'_, Does> {
+    fn now(&self) -> MutexGuard<'_, MockState> {
         lock(&self.does)
     }
 
@@ -217,11 +217,11 @@ impl There {
     }
 }
 
-fn lock(does: &Mutex<Does>) -> MutexGuard<'_, Does> {
+fn lock(does: &Mutex<MockState>) -> MutexGuard<'_, MockState> {
     does.lock().expect("nobody panicked with it")
 }
 
-impl Does {
+impl MockState {
     fn is_deleted(&self, number: u32) -> bool {
         self.deleted.contains(&number) && self.open != Some(number)
     }
@@ -249,7 +249,7 @@ impl Does {
             "sys/internal/ui/mounts" => data(json!({
                 "auth": {}, "secret": {"secret/": {"type": "kv", "options": {"version": "2"}}},
             })),
-            "secret/metadata/" if self.other == Other::Listed => data(json!({"keys": ["a", "b"]})),
+            "secret/metadata/" if self.other == SecondSecret::Listed => data(json!({"keys": ["a", "b"]})),
             "secret/metadata/" => data(json!({"keys": ["a"]})),
             "secret/metadata/a" => {
                 let newest = *self.deleted.last()?;
@@ -259,12 +259,12 @@ impl Does {
             }
             "secret/metadata/b" if self.open.is_none() => busy(),
             "secret/metadata/b" => {
-                self.other = Other::Gone;
+                self.other = SecondSecret::Gone;
                 Some(Reply::with(404, json!({"errors": []})))
             }
-            "secret/data/a" if self.other != Other::None => {
-                if self.other == Other::Gone {
-                    self.other = Other::None;
+            "secret/data/a" if self.other != SecondSecret::None => {
+                if self.other == SecondSecret::Gone {
+                    self.other = SecondSecret::None;
                 }
                 busy()
             }

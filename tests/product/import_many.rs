@@ -23,10 +23,10 @@ use tokio::{process::Child, time::interval};
 
 /// Listing runs only a few directories ahead of copying, so memory does not grow with the number of secrets.
 #[tokio::test]
-async fn a_large_store_is_never_in_memory_whole() {
+async fn a_large_mount_is_imported_in_bounded_memory() {
     const SECRETS: usize = 8_000;
     let cluster = TestCluster::builder().nodes(1).start().await;
-    let many = Many::start(SECRETS).await;
+    let many = MockVault::start(SECRETS).await;
     let tried = many.import(&cluster, &["--dry-run"]).output().await;
     let summary = json_lines(&tried.expect("it runs")).pop().expect("a summary");
     assert_eq!(summary["copied_versions"], SECRETS, "{summary}");
@@ -40,7 +40,7 @@ async fn a_large_store_is_never_in_memory_whole() {
 /// A value's size is unknown until it is read, so the memory budget allows 64 concurrent reads whatever the
 /// concurrency.
 #[tokio::test]
-async fn values_of_a_store_without_versions_wait_for_room() {
+async fn kv_version_1_reads_are_limited_by_the_memory_budget() {
     let cluster = TestCluster::builder().nodes(1).start().await;
     let values = Arc::new(Mutex::new(BTreeSet::new()));
     let asked = values.clone();
@@ -64,7 +64,7 @@ async fn values_of_a_store_without_versions_wait_for_room() {
             }
         }
     });
-    let silent = Many {
+    let silent = MockVault {
         server: server.await,
         asked: Arc::default(),
     };
@@ -76,14 +76,14 @@ async fn values_of_a_store_without_versions_wait_for_room() {
 }
 
 /// Measures the import's throughput and memory:
-/// `CONCLAVE_IMPORT_SECRETS=1000000 make test TEST="--test product import_many::figures -- --ignored
+/// `CONCLAVE_IMPORT_SECRETS=1000000 make test TEST="--test product import_many::measure -- --ignored
 /// --nocapture"`
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "it measures, which takes a machine that does nothing else"]
-async fn figures() {
+async fn measure_throughput_and_memory() {
     let secrets = env::var("CONCLAVE_IMPORT_SECRETS").map_or(20_000, |said| said.parse().expect("a number"));
     let cluster = TestCluster::builder().start().await;
-    let many = Many::start(secrets).await;
+    let many = MockVault::start(secrets).await;
     for (run, outcome) in [("first", "copied_versions"), ("second", "alike")] {
         let begun = Instant::now();
         let (output, peak_kib) = watched(many.import(&cluster, &[]), &cluster.path().join("told")).await;
@@ -101,14 +101,14 @@ async fn figures() {
 }
 
 /// The mock Vault.
-struct Many {
+struct MockVault {
     server: StandIn,
-    asked: Arc<Asked>,
+    asked: Arc<RequestCounts>,
 }
 
 /// Counters of the mock's requests.
 #[derive(Default)]
-struct Asked {
+struct RequestCounts {
     names: AtomicUsize,
     secrets: AtomicUsize,
     values: AtomicUsize,
@@ -119,9 +119,9 @@ struct Asked {
 /// The number of secrets per directory.
 const IN_FOLDER: usize = 100;
 
-impl Many {
+impl MockVault {
     async fn start(secrets: usize) -> Self {
-        let asked = Arc::new(Asked::default());
+        let asked = Arc::new(RequestCounts::default());
         let (answering, text) = (asked.clone(), "x".repeat(200));
         let server = StandIn::start(move |question: Question| {
             let data = answering.answer(&question.path, secrets, &text);
@@ -152,7 +152,7 @@ impl Many {
     }
 }
 
-impl Asked {
+impl RequestCounts {
     fn answer(&self, path: &str, secrets: usize, text: &str) -> Option<Value> {
         let (path, query) = path.split_once('?').unwrap_or((path, ""));
         let is_list = query.contains("list=true");

@@ -21,7 +21,7 @@ use tokio::task::JoinSet;
 const HIDDEN: &[u8] = b"a value that nobody may see\0\xff";
 
 #[tokio::test]
-async fn a_project_moves_with_its_history() {
+async fn a_project_is_imported_with_its_history() {
     let (old, new) = tokio::join!(
         TestCluster::builder().nodes(1).start(),
         TestCluster::builder()
@@ -156,11 +156,11 @@ async fn a_project_moves_with_its_history() {
     for output in [&tried, &moved, &again] {
         assert!(!format!("{output:?}").contains("nobody may see"));
     }
-    what_the_service_does_ends_in_words_and_is_gone_on_with(&new).await;
-    lists_that_change_between_their_pages_are_no_success(&new).await;
+    source_failures_are_reported_and_the_import_resumes(&new).await;
+    lists_that_change_between_pages_are_reported(&new).await;
 }
 
-async fn lists_that_change_between_their_pages_are_no_success(new: &TestCluster) {
+async fn lists_that_change_between_pages_are_reported(new: &TestCluster) {
     /// A change to a list after one of its pages was served.
     type Change = fn(&mut Vec<u32>);
     #[derive(Default)]
@@ -227,9 +227,9 @@ async fn lists_that_change_between_their_pages_are_no_success(new: &TestCluster)
     assert_eq!(outcome(&whole, "paged/101")["outcome"], "alike");
 }
 
-async fn what_the_service_does_ends_in_words_and_is_gone_on_with(new: &TestCluster) {
-    let service = Service::start(new);
-    let import = async |answers: usize, then: Then| {
+async fn source_failures_are_reported_and_the_import_resumes(new: &TestCluster) {
+    let service = MockService::start(new);
+    let import = async |answers: usize, then: Failure| {
         *service.does.lock().expect("nobody panicked with it") = (answers, then);
         let more = ["--project", "p", "--at-once", "1", "--timeout-s", "2", "--json"];
         run(new, &service.address, new, "key", &more).await
@@ -240,8 +240,8 @@ async fn what_the_service_does_ends_in_words_and_is_gone_on_with(new: &TestClust
         all.iter().filter(|secret| is_of_it(&secret.name)).count()
     };
     for (then, reason) in [
-        (Then::IsDown, "under maintenance"),
-        (Then::SaysNothing, "unavailable"),
+        (Failure::IsDown, "under maintenance"),
+        (Failure::SaysNothing, "unavailable"),
     ] {
         let ended = import(0, then).await;
         let told = String::from_utf8_lossy(&ended.stderr).into_owned();
@@ -251,11 +251,11 @@ async fn what_the_service_does_ends_in_words_and_is_gone_on_with(new: &TestClust
         );
     }
     // The source has listed the versions of three secrets, and returned the values of two.
-    let cut_off = import(6, Then::HangsUp).await;
+    let cut_off = import(6, Failure::HangsUp).await;
     assert_eq!(cut_off.status.code(), Some(6), "{cut_off:?}");
     assert_eq!(here().await, 2);
     // Secrets that were already copied are not read again, so the import gets further.
-    let forbidden = import(6, Then::Forbids).await;
+    let forbidden = import(6, Failure::Forbids).await;
     assert_eq!(forbidden.status.code(), Some(4), "{forbidden:?}");
     for (name, expected) in [
         ("service/1", "alike"),
@@ -265,32 +265,32 @@ async fn what_the_service_does_ends_in_words_and_is_gone_on_with(new: &TestClust
         assert_eq!(outcome(&forbidden, name)["outcome"], expected, "{name}");
     }
     assert_eq!(here().await, 3);
-    let whole = import(usize::MAX, Then::IsDown).await;
+    let whole = import(usize::MAX, Failure::IsDown).await;
     assert!(whole.status.success(), "{whole:?}");
-    assert_eq!(here().await, Service::SECRETS);
+    assert_eq!(here().await, MockService::SECRETS);
 }
 
 /// A mock of the Scaleway routes that an import uses, which misbehaves after a set number of responses. It
 /// stops when dropped.
-struct Service {
+struct MockService {
     address: String,
-    does: Arc<Mutex<(usize, Then)>>,
+    does: Arc<Mutex<(usize, Failure)>>,
     _serving: JoinSet<()>,
 }
 
 #[derive(Clone, Copy)]
-enum Then {
+enum Failure {
     IsDown,
     SaysNothing,
     HangsUp,
     Forbids,
 }
 
-impl Service {
+impl MockService {
     const SECRETS: usize = 5;
 
     fn start(cluster: &TestCluster) -> Self {
-        let does = Arc::new(Mutex::new((0_usize, Then::IsDown)));
+        let does = Arc::new(Mutex::new((0_usize, Failure::IsDown)));
         let port = Port::take();
         let address = format!("https://127.0.0.1:{}", port.number());
         let doing = does.clone();
@@ -304,10 +304,12 @@ impl Service {
             async move {
                 match now {
                     None => Some(Self::answer(&request)),
-                    Some(Then::IsDown) => Some(said(503, &json!({"message": "under maintenance"}))),
-                    Some(Then::SaysNothing) => future::pending().await,
-                    Some(Then::HangsUp) => None,
-                    Some(Then::Forbids) => Some(said(403, &json!({"message": "insufficient permissions"}))),
+                    Some(Failure::IsDown) => Some(said(503, &json!({"message": "under maintenance"}))),
+                    Some(Failure::SaysNothing) => future::pending().await,
+                    Some(Failure::HangsUp) => None,
+                    Some(Failure::Forbids) => {
+                        Some(said(403, &json!({"message": "insufficient permissions"})))
+                    }
                 }
             }
         });

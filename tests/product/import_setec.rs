@@ -20,7 +20,7 @@ use tokio::{
 const VALUE: &[u8] = b"\x00a value that nobody may see\n\xff";
 
 #[tokio::test]
-async fn every_version_moves_under_its_number() {
+async fn every_version_is_imported_with_its_number() {
     let cluster = TestCluster::builder()
         .nodes(1)
         .production()
@@ -96,7 +96,7 @@ async fn every_version_moves_under_its_number() {
 }
 
 #[tokio::test]
-async fn what_was_begun_is_gone_on_with_and_what_differs_stays() {
+async fn a_partial_import_resumes_and_differing_secrets_are_kept() {
     let cluster = TestCluster::builder().nodes(1).start().await;
     let Some(program) = SetecServer::build(&cluster).await else {
         return;
@@ -174,7 +174,7 @@ async fn what_was_begun_is_gone_on_with_and_what_differs_stays() {
 /// Without the `activate` permission the import stops before its last step, which exposes the intermediate
 /// state.
 #[tokio::test]
-async fn what_is_active_here_stays_so_until_all_is_there() {
+async fn the_active_version_changes_only_after_all_versions_are_copied() {
     let cluster = TestCluster::builder()
         .nodes(1)
         .production()
@@ -213,7 +213,7 @@ async fn what_is_active_here_stays_so_until_all_is_there() {
 
 /// A source that grants the caller nothing, and an address with no server.
 #[tokio::test]
-async fn whoever_cannot_read_there_is_told_why() {
+async fn an_unreadable_source_is_reported_with_the_reason() {
     let cluster = TestCluster::builder().nodes(1).start().await;
     let Some(program) = SetecServer::build(&cluster).await else {
         return;

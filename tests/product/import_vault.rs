@@ -23,7 +23,7 @@ use tokio::task::JoinSet;
 const HIDDEN: &str = "a value that nobody may see";
 
 #[tokio::test]
-async fn a_store_moves_with_its_history() {
+async fn a_mount_is_imported_with_its_history() {
     let (old, new) = tokio::join!(
         TestCluster::builder().nodes(1).start(),
         TestCluster::builder()
@@ -225,7 +225,7 @@ async fn a_store_moves_with_its_history() {
 
 /// The destination is another mount, in a namespace that does not exist yet.
 #[tokio::test]
-async fn a_namespace_moves_with_its_store() {
+async fn a_namespace_is_imported_with_its_mount() {
     let (old, new) = tokio::join!(
         TestCluster::builder().nodes(1).start(),
         TestCluster::builder().nodes(1).start(),
@@ -341,11 +341,11 @@ async fn a_namespace_moves_with_its_store() {
 }
 
 #[tokio::test]
-async fn what_another_server_does_ends_in_words_and_is_gone_on_with() {
+async fn server_failures_are_reported_and_the_import_resumes() {
     let new = TestCluster::builder().nodes(1).start().await;
     wrong_requests_change_nothing(&new).await;
     let here = Vault::root(&new);
-    let bao = Bao::start(&new);
+    let bao = MockOpenBao::start(&new);
     let administrator = new.administrator();
     let import = async |more: &[&str]| {
         let more = [&["--timeout-s", "3"], more].concat();
@@ -373,7 +373,7 @@ async fn what_another_server_does_ends_in_words_and_is_gone_on_with() {
     // Low concurrency, so that some secrets are copied by then.
     ended(&import(&["--at-once", "2"]).await, 6, "unavailable");
     let begun = new.client().list().await.expect("a list").len();
-    assert!((1..Bao::SECRETS).contains(&begun), "{begun}");
+    assert!((1..MockOpenBao::SECRETS).contains(&begun), "{begun}");
     bao.now().answers_left = None;
     bao.now().values_read = 0;
 
@@ -386,7 +386,7 @@ async fn what_another_server_does_ends_in_words_and_is_gone_on_with() {
     assert_eq!(outcome(&rest, "app-18")["outcome"], "unreadable");
     assert_eq!(outcome(&rest, "folder/")["outcome"], "unreadable");
     let listed = new.client().list().await.expect("a list").len();
-    assert_eq!(listed, Bao::SECRETS - 2);
+    assert_eq!(listed, MockOpenBao::SECRETS - 2);
     assert!(
         bao.now().values_read <= listed - begun + 1,
         "{begun}: {}",
@@ -443,7 +443,7 @@ async fn what_another_server_does_ends_in_words_and_is_gone_on_with() {
 /// Imports from an unmodified Vault or OpenBao server.
 #[tokio::test]
 #[ignore = "it needs a server that others made: make clients, and make openbao"]
-async fn a_real_server_moves() {
+async fn a_real_server_is_imported() {
     let new = TestCluster::builder().nodes(1).start().await;
     let here = Vault::root(&new);
     let there = RealServer::start().await;
@@ -683,15 +683,15 @@ async fn wrong_requests_change_nothing(cluster: &TestCluster) {
 }
 
 /// A mock of the OpenBao routes that an import uses. It stops when dropped.
-struct Bao {
+struct MockOpenBao {
     address: String,
-    does: Arc<Mutex<Does>>,
+    does: Arc<Mutex<MockState>>,
     _serving: JoinSet<()>,
 }
 
 /// The mock's scripted behaviour and its counters.
 #[derive(Default)]
-struct Does {
+struct MockState {
     sealed: bool,
     silent: bool,
     /// How many more requests it rejects as overloaded.
@@ -709,14 +709,14 @@ struct Does {
     old_accessor: &'static str,
 }
 
-impl Bao {
+impl MockOpenBao {
     const SECRETS: usize = 20;
 
     fn start(cluster: &TestCluster) -> Self {
-        let does = Arc::new(Mutex::new(Does {
+        let does = Arc::new(Mutex::new(MockState {
             old_value: "first",
             old_accessor: "kv_1",
-            ..Does::default()
+            ..MockState::default()
         }));
         let port = Port::take();
         let address = format!("https://127.0.0.1:{}", port.number());
@@ -741,16 +741,16 @@ impl Bao {
         }
     }
 
-    fn now(&self) -> MutexGuard<'_, Does> {
+    fn now(&self) -> MutexGuard<'_, MockState> {
         lock(&self.does)
     }
 }
 
-fn lock(does: &Mutex<Does>) -> MutexGuard<'_, Does> {
+fn lock(does: &Mutex<MockState>) -> MutexGuard<'_, MockState> {
     does.lock().expect("nobody panicked with it")
 }
 
-impl Does {
+impl MockState {
     /// Returns `None` to hang and `Some(None)` to disconnect.
     fn answer(&mut self, request: &Request<Bytes>) -> Option<Option<Response<Full<Bytes>>>> {
         let answer = |status: u16, body: Value| {
@@ -836,7 +836,7 @@ impl Does {
 
     /// The number of top-level secrets. One more is in a directory.
     const fn apps() -> usize {
-        Bao::SECRETS - 1
+        MockOpenBao::SECRETS - 1
     }
 }
 

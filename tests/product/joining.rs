@@ -19,7 +19,7 @@ const MINUTE_MS: i64 = 60 * 1_000;
 const DAY_MS: i64 = 24 * 60 * MINUTE_MS;
 
 /// A device that starts with only an auth key.
-struct Machine {
+struct Device {
     folder: PathBuf,
     name: &'static str,
     /// A shifted clock for its commands, if any.
@@ -32,7 +32,7 @@ struct Service {
     log: PathBuf,
 }
 
-impl Machine {
+impl Device {
     fn new(cluster: &TestCluster, name: &'static str) -> Self {
         let folder = cluster.path().join("machines").join(name);
         fs::create_dir_all(&folder).expect("a folder");
@@ -156,7 +156,7 @@ fn refused(output: &Output, code: i32, part: &str) {
 }
 
 #[tokio::test]
-async fn a_machine_joins_by_one_command_and_stays_until_it_is_deleted() {
+async fn a_device_joins_with_one_command_and_works_until_it_is_deleted() {
     let cluster = TestCluster::builder()
         .nodes(3)
         .production()
@@ -171,7 +171,7 @@ async fn a_machine_joins_by_one_command_and_stays_until_it_is_deleted() {
     cluster.succeed(&["put", "ci/token", "--file", text(&put)]);
     cluster.succeed(&["put", "else", "--file", text(&put)]);
 
-    let build = Machine::new(&cluster, "build-1").with_key(&cluster, &["--preauthorized"]);
+    let build = Device::new(&cluster, "build-1").with_key(&cluster, &["--preauthorized"]);
     refused(&build.run(&["get", "ci/token"]), 2, "conclave join");
     let joined = done(&build.join(&cluster, &trust));
     assert_eq!(
@@ -191,7 +191,7 @@ async fn a_machine_joins_by_one_command_and_stays_until_it_is_deleted() {
     let identity = build.identity();
     assert_eq!(done(&build.join(&cluster, &trust))["device"], joined["device"]);
     assert_eq!(build.identity(), identity);
-    let second = Machine::new(&cluster, "build-2");
+    let second = Device::new(&cluster, "build-2");
     fs::copy(build.folder.join("key"), second.folder.join("key")).expect("copied");
     refused(&second.join(&cluster, &trust), 5, "already used");
     // The service exits too, so that an operator notices. Retrying would not help.
@@ -202,10 +202,10 @@ async fn a_machine_joins_by_one_command_and_stays_until_it_is_deleted() {
     assert_eq!(done(&build.join(&cluster, &trust))["device"], joined["device"]);
     fs::copy(second.folder.join("key"), build.folder.join("key")).expect("copied");
 
-    nothing_comes_of_wrong_requests(&cluster).await;
+    invalid_join_requests_change_nothing(&cluster).await;
     its_certificate_is_renewed(&build).await;
     a_fingerprint_is_enough(&cluster, &authority);
-    somebody_approves_a_machine(&cluster, &trust).await;
+    a_device_waits_for_approval(&cluster, &trust).await;
 
     // Once its deletion is acknowledged, the device is denied and does not rejoin automatically.
     let device = joined["device"].as_str().expect("an id");
@@ -218,8 +218,8 @@ async fn a_machine_joins_by_one_command_and_stays_until_it_is_deleted() {
 }
 
 /// Checks that invalid join requests are rejected and do not use up the key.
-async fn nothing_comes_of_wrong_requests(cluster: &TestCluster) {
-    let machine = Machine::new(cluster, "wrong").with_key(cluster, &["--preauthorized"]);
+async fn invalid_join_requests_change_nothing(cluster: &TestCluster) {
+    let machine = Device::new(cluster, "wrong").with_key(cluster, &["--preauthorized"]);
     let key = fs::read_to_string(machine.folder.join("key")).expect("a key");
     let pair = NewKeyPair::generate().expect("a key pair");
     let csr = pair.request_pem().expect("a request");
@@ -270,7 +270,7 @@ async fn nothing_comes_of_wrong_requests(cluster: &TestCluster) {
 
 /// Checks that any command renews a certificate that is due, with a new key pair, and says what to do once it
 /// has expired.
-async fn its_certificate_is_renewed(machine: &Machine) {
+async fn its_certificate_is_renewed(machine: &Device) {
     let clock = FaultLayer::new(&machine.folder);
     let get = |days: i64| {
         clock.set_clock_offset_ms(days * DAY_MS);
@@ -300,7 +300,7 @@ async fn its_certificate_is_renewed(machine: &Machine) {
 
 /// Checks that the auth key is sent only to a server whose CA matches the fingerprint.
 fn a_fingerprint_is_enough(cluster: &TestCluster, authority: &Path) {
-    let machine = Machine::new(cluster, "build-3").with_key(cluster, &["--preauthorized"]);
+    let machine = Device::new(cluster, "build-3").with_key(cluster, &["--preauthorized"]);
     let certificate = CertificateDer::from_pem_file(authority).expect("a certificate");
     let wrong = format!("{:x}", Sha256::digest(b"another CA"));
     refused(
@@ -317,8 +317,8 @@ fn a_fingerprint_is_enough(cluster: &TestCluster, authority: &Path) {
 
 /// Checks that a device has no permissions while it awaits approval, and continues automatically once
 /// approved.
-async fn somebody_approves_a_machine(cluster: &TestCluster, trust: &[&str]) {
-    let machine = Machine::new(cluster, "build-4").with_key(cluster, &[]);
+async fn a_device_waits_for_approval(cluster: &TestCluster, trust: &[&str]) {
+    let machine = Device::new(cluster, "build-4").with_key(cluster, &[]);
     let mut joining = machine.joining(cluster, trust);
     let joining = joining.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn();
     let joining = joining.expect("it runs");
@@ -349,7 +349,7 @@ async fn somebody_approves_a_machine(cluster: &TestCluster, trust: &[&str]) {
 
 /// The service over two simulated weeks. The clocks of the cluster and the devices advance together.
 #[tokio::test]
-async fn a_service_keeps_a_machine_known_for_weeks() {
+async fn the_service_keeps_a_device_enrolled_for_weeks() {
     let mut cluster = TestCluster::builder()
         .nodes(1)
         .production()
@@ -364,22 +364,22 @@ async fn a_service_keeps_a_machine_known_for_weeks() {
     cluster.succeed(&["put", "ci/token", "--file", text(&put)]);
     let folder = cluster.path().join("clock");
     fs::create_dir(&folder).expect("a folder");
-    let mut weeks = Weeks {
+    let mut weeks = SimulatedTime {
         clock: FaultLayer::new(&folder),
         passed_ms: 0,
     };
 
-    while_it_runs_an_ephemeral_one_lives(&mut cluster, &mut weeks, &trust).await;
+    an_ephemeral_device_is_kept_while_its_service_runs(&mut cluster, &mut weeks, &trust).await;
     it_renews_and_joins_again(&mut cluster, &mut weeks, &trust).await;
 }
 
 /// The simulated time since the test began, as the node and the devices see it.
-struct Weeks {
+struct SimulatedTime {
     clock: FaultLayer,
     passed_ms: i64,
 }
 
-impl Weeks {
+impl SimulatedTime {
     async fn pass(&mut self, cluster: &mut TestCluster, ms: i64) {
         self.passed_ms += ms;
         self.clock.set_clock_offset_ms(self.passed_ms);
@@ -389,14 +389,18 @@ impl Weeks {
         cluster.restart(0).await;
     }
 
-    fn machine(&self, cluster: &TestCluster, name: &'static str, options: &[&str]) -> Machine {
+    fn machine(&self, cluster: &TestCluster, name: &'static str, options: &[&str]) -> Device {
         let clock = Some(self.clock.clone());
-        let machine = Machine::new(cluster, name).with_key(cluster, options);
-        Machine { clock, ..machine }
+        let machine = Device::new(cluster, name).with_key(cluster, options);
+        Device { clock, ..machine }
     }
 }
 
-async fn while_it_runs_an_ephemeral_one_lives(cluster: &mut TestCluster, weeks: &mut Weeks, trust: &[&str]) {
+async fn an_ephemeral_device_is_kept_while_its_service_runs(
+    cluster: &mut TestCluster,
+    weeks: &mut SimulatedTime,
+    trust: &[&str],
+) {
     let runner = weeks.machine(cluster, "runner", &["--reusable", "--ephemeral"]);
     let device = done(&runner.join(cluster, trust))["device"].clone();
     let device = device.as_str().expect("an id");
@@ -418,7 +422,7 @@ async fn while_it_runs_an_ephemeral_one_lives(cluster: &mut TestCluster, weeks: 
     refused(&runner.run(&["get", "ci/token"]), 4, "");
 }
 
-async fn it_renews_and_joins_again(cluster: &mut TestCluster, weeks: &mut Weeks, trust: &[&str]) {
+async fn it_renews_and_joins_again(cluster: &mut TestCluster, weeks: &mut SimulatedTime, trust: &[&str]) {
     let server = weeks.machine(cluster, "server", &["--reusable"]);
     let known_as = || {
         let kept = fs::read(server.folder.join("state/device.json")).expect("it has joined");

@@ -15,7 +15,7 @@ const RULES: &str = include_str!("../../docs/monitoring/alerts.yml");
 const DASHBOARD: &str = include_str!("../../docs/monitoring/dashboard.json");
 
 #[tokio::test]
-async fn prometheus_understands_three_nodes_and_answers_every_query() {
+async fn prometheus_scrapes_three_nodes_and_evaluates_every_query() {
     if !is_installed("prometheus") || !is_installed("promtool") {
         return skip("Debian's package `prometheus` is missing: no metrics are scraped");
     }
@@ -81,7 +81,7 @@ async fn prometheus_understands_three_nodes_and_answers_every_query() {
 }
 
 #[test]
-fn the_alert_rules_do_what_their_tests_say() {
+fn the_alert_rules_pass_their_tests() {
     if !is_installed("promtool") {
         return skip("promtool of Debian's package `prometheus` is missing: the alert rules are not tested");
     }

@@ -22,7 +22,7 @@ use std::{
 };
 
 #[tokio::test]
-async fn health_tells_leader_follower_sealed_and_no_quorum_apart() {
+async fn health_distinguishes_leader_follower_sealed_and_no_quorum() {
     let mut cluster = TestCluster::builder().production().start().await;
     let leader = cluster.leader().await;
     // Load balancers have no certificate.
@@ -95,7 +95,7 @@ async fn health_tells_leader_follower_sealed_and_no_quorum_apart() {
 }
 
 #[tokio::test]
-async fn no_node_says_that_it_is_behind_what_it_has_answered() {
+async fn status_never_lags_behind_the_responses_of_a_node() {
     let cluster = TestCluster::builder().nodes(1).start().await;
     let (client, http) = (cluster.client(), cluster.http(None));
     let by_vaults_api = async || {
@@ -115,7 +115,7 @@ async fn no_node_says_that_it_is_behind_what_it_has_answered() {
 }
 
 #[tokio::test]
-async fn status_shows_where_a_node_stands() {
+async fn status_shows_the_state_of_a_node() {
     let cluster = TestCluster::builder().production().start().await;
     let client = cluster.client();
     assert_eq!(client.put("example", b"value").await, Ok(1));
@@ -691,7 +691,7 @@ async fn denied_audit_reads_and_operator_requests_are_audited() {
 }
 
 #[tokio::test]
-async fn grants_are_read_again_on_sighup_and_a_broken_file_keeps_the_old_ones() {
+async fn sighup_reloads_grants_and_an_invalid_file_keeps_the_old_ones() {
     let mut cluster = TestCluster::builder()
         .production()
         .grant("uri:app", &["get"], &["app/*"])
@@ -796,7 +796,7 @@ async fn grants_are_read_again_on_sighup_and_a_broken_file_keeps_the_old_ones() 
 }
 
 #[tokio::test]
-async fn every_metric_says_what_it_is_and_none_names_a_secret_or_a_person() {
+async fn every_metric_is_described_and_none_names_a_secret_or_principal() {
     let cluster = TestCluster::builder()
         .production()
         .grant("uri:marked-person", &["get", "put", "info"], &["marked-secret/*"])

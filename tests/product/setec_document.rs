@@ -17,7 +17,7 @@ async fn start(nodes: usize) -> (TestCluster, Setec) {
 }
 
 #[tokio::test]
-async fn the_documents_examples_are_answered_as_they_stand_there() {
+async fn the_documented_examples_work() {
     let (_cluster, setec) = start(3).await;
     let expect = async |method: &str, body: &'static str, answer: &str| {
         let answered = setec.call(method, body).await.expect(200);
@@ -68,7 +68,7 @@ async fn the_documents_examples_are_answered_as_they_stand_there() {
 }
 
 #[tokio::test]
-async fn a_call_must_be_a_post_of_json_that_no_browser_sends() {
+async fn a_call_must_be_a_json_post_with_the_no_browsers_header() {
     let (_cluster, setec) = start(1).await;
     setec.put("example", b"value").await;
     let body = r#"{"Name":"example"}"#;
@@ -142,7 +142,7 @@ async fn a_call_must_be_a_post_of_json_that_no_browser_sends() {
 
 /// These requests are well-formed. `bad_input.rs` covers malformed ones.
 #[tokio::test]
-async fn requests_that_ask_for_what_cannot_be_are_400() {
+async fn impossible_requests_are_400() {
     let (_cluster, setec) = start(1).await;
     setec.put("example", b"value").await;
     for method in [
@@ -186,7 +186,7 @@ async fn requests_that_ask_for_what_cannot_be_are_400() {
 }
 
 #[tokio::test]
-async fn what_is_not_there_is_404() {
+async fn missing_secrets_and_versions_are_404() {
     let (_cluster, setec) = start(1).await;
     setec.put("example", b"value").await;
     for (method, body) in [
@@ -285,7 +285,7 @@ async fn a_put_activates_only_the_first_and_stores_no_value_twice() {
 }
 
 #[tokio::test]
-async fn create_version_makes_and_activates_exactly_that_version_once() {
+async fn create_version_creates_and_activates_exactly_that_version_once() {
     let (_cluster, setec) = start(1).await;
     let create = |version: u64, value: &'static str| {
         setec.json(
@@ -332,7 +332,7 @@ async fn create_version_makes_and_activates_exactly_that_version_once() {
 }
 
 #[tokio::test]
-async fn a_poller_hears_not_modified_only_about_the_value_that_it_has() {
+async fn a_poll_is_304_only_for_the_active_version() {
     let (cluster, setec) = start(3).await;
     let poll = |version: u64| {
         setec.json(
@@ -423,7 +423,7 @@ async fn a_poller_hears_not_modified_only_about_the_value_that_it_has() {
 }
 
 #[tokio::test]
-async fn each_method_needs_its_own_grant_for_this_very_secret() {
+async fn each_method_needs_its_own_grant_for_the_secret() {
     const METHODS: [(&str, &str); 8] = [
         ("get", "get"),
         ("info", "info"),
@@ -658,7 +658,7 @@ async fn names_and_values_are_kept_byte_for_byte() {
 }
 
 #[tokio::test]
-async fn both_versions_of_http_are_spoken() {
+async fn http_1_and_2_are_supported() {
     let (cluster, setec) = start(1).await;
     setec.put("example", b"value").await;
     for (http1, version) in [
@@ -696,7 +696,7 @@ async fn both_versions_of_http_are_spoken() {
 }
 
 #[tokio::test]
-async fn outages_are_500_and_say_why_and_when_to_try_again() {
+async fn outages_are_500_with_a_reason_and_retry_after() {
     let mut cluster = TestCluster::builder()
         .nodes(3)
         .setting("limits.request_timeout_ms", "1000")
@@ -771,7 +771,7 @@ async fn requests_over_the_rate_limit_are_429() {
 }
 
 #[tokio::test]
-async fn a_sealed_node_answers_500_and_says_so() {
+async fn a_sealed_node_responds_500_with_the_reason() {
     let cluster = TestCluster::builder()
         .nodes(1)
         .environment("CONCLAVE_SEAL__KEY_FILE", "/nonexistent/seal.key")

@@ -32,7 +32,7 @@ const LAST: &str = "the/last";
 
 /// A stream client with a certificate.
 #[derive(Clone)]
-struct Listener {
+struct StreamClient {
     http: reqwest::Client,
     nodes: Vec<String>,
 }
@@ -51,19 +51,19 @@ struct Event {
 }
 
 #[tokio::test]
-async fn whoever_is_cut_off_and_moves_sees_every_record_once_and_in_order() {
-    move_while_nodes_fail(3_000).await;
+async fn a_reconnecting_client_sees_every_entry_once_and_in_order() {
+    follow_while_nodes_fail(3_000).await;
 }
 
 #[tokio::test]
 #[ignore = "takes minutes: see docs/dev/testing.md"]
-async fn whoever_moves_sees_a_hundred_thousand_records_once_and_in_order() {
-    move_while_nodes_fail(100_000).await;
+async fn a_reconnecting_client_sees_a_hundred_thousand_entries_once_and_in_order() {
+    follow_while_nodes_fail(100_000).await;
 }
 
 /// Follows the audit stream while `records` entries are written, and each node is killed once and partitioned
 /// once.
-async fn move_while_nodes_fail(records: usize) {
+async fn follow_while_nodes_fail(records: usize) {
     let mut cluster = TestCluster::builder().with_network().start().await;
     // Entries are numbered only once all nodes have reported support for it. Wait for that before any node
     // goes down.
@@ -72,9 +72,9 @@ async fn move_while_nodes_fail(records: usize) {
     let numbered = numbered.expect("it runs");
     assert!(numbered.status.success(), "{numbered:?}");
     let load = Load::start(&cluster, 16);
-    let listener = Listener::new(&cluster, &cluster.administrator());
-    let restless = tokio::spawn(read_restlessly(listener, records / 50));
-    let followed = Followed::start(&cluster, &["audit", "follow", "--after", "0"]);
+    let listener = StreamClient::new(&cluster, &cluster.administrator());
+    let restless = tokio::spawn(read_with_reconnects(listener, records / 50));
+    let followed = FollowCommand::start(&cluster, &["audit", "follow", "--after", "0"]);
     let followed = tokio::spawn(followed.until(is_last));
 
     let part = records.div_ceil(4 * cluster.len());
@@ -107,7 +107,7 @@ async fn move_while_nodes_fail(records: usize) {
 }
 
 /// Reads at most `most` entries from a node, disconnects, and resumes at the next node.
-async fn read_restlessly(listener: Listener, most: usize) -> Vec<Value> {
+async fn read_with_reconnects(listener: StreamClient, most: usize) -> Vec<Value> {
     let (mut seen, mut position) = (Vec::new(), 0);
     for turn in 0.. {
         let path = format!("{AUDIT}?after={position}");
@@ -154,7 +154,7 @@ async fn recorded_until_last(cluster: &TestCluster) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn changes_are_told_to_whom_they_concern_without_who_made_them() {
+async fn change_events_are_filtered_by_permission_and_omit_the_principal() {
     let cluster = TestCluster::builder()
         .nodes(1)
         .production()
@@ -163,7 +163,7 @@ async fn changes_are_told_to_whom_they_concern_without_who_made_them() {
         .await;
     let client = cluster.client();
     client.put("shared/a", b"confidential").await.expect("a put");
-    let app = Listener::new(&cluster, &cluster.identity("uri:app"));
+    let app = StreamClient::new(&cluster, &cluster.identity("uri:app"));
     let mut live = app.open(0, EVENTS).await.expect("a stream");
     assert!(live.next().await.expect("its place").id.is_some());
     client.put("other/b", b"confidential").await.expect("a put");
@@ -206,7 +206,7 @@ async fn changes_are_told_to_whom_they_concern_without_who_made_them() {
     who.expect(400);
     send(app.get(0, AUDIT)).await.expect(403);
 
-    let mut audit = Listener::new(&cluster, &cluster.administrator())
+    let mut audit = StreamClient::new(&cluster, &cluster.administrator())
         .open(
             0,
             &format!("{AUDIT}?after=0&secret=shared/*&action=put&outcome=done&api=setec"),
@@ -221,7 +221,7 @@ async fn changes_are_told_to_whom_they_concern_without_who_made_them() {
 
 /// Includes events about other mounts and tokens, and events with a policy decision.
 #[tokio::test]
-async fn what_came_by_any_api_is_told_as_the_schemas_say() {
+async fn events_from_every_api_match_the_schemas() {
     const URI: &str = "openbao+kv2://kv/app";
     let cluster = TestCluster::builder().nodes(1).start().await;
     let vault = Vault::root(&cluster);
@@ -233,7 +233,7 @@ async fn what_came_by_any_api_is_told_as_the_schemas_say() {
     cluster.client().put(LAST, b"value").await.expect("a put");
 
     // In a development cluster, a caller without a certificate sees every mount.
-    let anybody = Listener {
+    let anybody = StreamClient {
         http: cluster.http(None),
         nodes: vec![cluster.api(0)],
     };
@@ -259,15 +259,15 @@ async fn what_came_by_any_api_is_told_as_the_schemas_say() {
 }
 
 #[tokio::test]
-async fn a_stream_ends_with_its_right_and_with_its_node_and_says_so() {
+async fn a_stream_closes_with_a_reason_on_revocation_and_shutdown() {
     let mut cluster = TestCluster::builder()
         .nodes(1)
         .production()
         .grant("uri:auditor", &["audit"], &[])
         .start()
         .await;
-    let auditor = Listener::new(&cluster, &cluster.identity("uri:auditor"));
-    let administrator = Listener::new(&cluster, &cluster.administrator());
+    let auditor = StreamClient::new(&cluster, &cluster.identity("uri:auditor"));
+    let administrator = StreamClient::new(&cluster, &cluster.administrator());
     let mut stream = auditor.open(0, AUDIT).await.expect("a stream");
     let grants = std::fs::read_to_string(cluster.layout().grants()).expect("the grants");
     let less: String = grants
@@ -340,7 +340,7 @@ async fn a_stream_ends_with_its_right_and_with_its_node_and_says_so() {
 /// Mimics WHATWG's `EventSource`, which reconnects with the last event ID whenever a connection closes, until
 /// it gets a status other than 200.
 #[tokio::test]
-async fn a_page_stays_away_from_a_stream_that_is_over_and_leaves_one_record() {
+async fn event_source_stops_reconnecting_to_a_finished_stream() {
     let cluster = TestCluster::builder().nodes(1).start().await;
     let client = cluster.client();
     client.put("before", b"value").await.expect("a put");
@@ -357,7 +357,7 @@ async fn a_page_stays_away_from_a_stream_that_is_over_and_leaves_one_record() {
     })
     .await;
     client.put("after", b"value").await.expect("a put");
-    let page = Listener::new(&cluster, &cluster.administrator());
+    let page = StreamClient::new(&cluster, &cluster.administrator());
     for (beginning, expected) in [("after=0&", &["before"][..]), ("", &[])] {
         let path = format!("{EVENTS}?{beginning}until_ms={until_ms}");
         let (mut last, mut told) = (None::<u64>, Vec::new());
@@ -381,7 +381,7 @@ async fn a_page_stays_away_from_a_stream_that_is_over_and_leaves_one_record() {
             .expect("an answer");
         assert_eq!(rest.status(), 200);
     }
-    let nobody = Listener::new(&cluster, &cluster.identity("uri:nobody"));
+    let nobody = StreamClient::new(&cluster, &cluster.identity("uri:nobody"));
     let denied = nobody.get(0, &format!("{EVENTS}?until_ms={until_ms}"));
     send(denied.header("last-event-id", "9")).await.expect(403);
 
@@ -397,7 +397,7 @@ async fn a_page_stays_away_from_a_stream_that_is_over_and_leaves_one_record() {
 }
 
 #[tokio::test]
-async fn what_cannot_be_told_is_refused_and_what_was_pruned_is_said() {
+async fn invalid_stream_requests_are_rejected_and_pruning_is_reported() {
     let cluster = TestCluster::builder()
         .nodes(1)
         .setting("limits.streams", "7")
@@ -405,7 +405,7 @@ async fn what_cannot_be_told_is_refused_and_what_was_pruned_is_said() {
         .start()
         .await;
     cluster.keeps_audit_bytes(32_768).await;
-    let listener = Listener::new(&cluster, &cluster.administrator());
+    let listener = StreamClient::new(&cluster, &cluster.administrator());
     for (query, said) in [
         ("after=x", "after: must be a number"),
         ("after=99999999", "after: the last event has the number "),
@@ -442,14 +442,14 @@ async fn what_cannot_be_told_is_refused_and_what_was_pruned_is_said() {
 }
 
 #[tokio::test]
-async fn whoever_resumes_where_records_are_being_pruned_misses_none_unsaid() {
+async fn resuming_during_pruning_reports_every_gap() {
     let cluster = TestCluster::builder()
         .nodes(1)
         .setting("audit.limit_bytes", "32768")
         .start()
         .await;
     cluster.keeps_audit_bytes(32_768).await;
-    let listener = Listener::new(&cluster, &cluster.administrator());
+    let listener = StreamClient::new(&cluster, &cluster.administrator());
     let load = Load::start(&cluster, 4);
     let (mut position, mut told, mut prunings) = (0, 0, 0);
     // The client falls further behind each time. At first none of the missed entries is pruned.
@@ -566,7 +566,7 @@ fn memory_kib(pid: u32) -> u64 {
 }
 
 #[tokio::test]
-async fn a_reader_that_never_reads_is_dropped_and_hurts_nobody() {
+async fn a_stalled_reader_is_dropped_without_affecting_others() {
     let cluster = TestCluster::builder()
         .nodes(1)
         .setting("limits.send_timeout_ms", "2000")
@@ -580,12 +580,12 @@ async fn a_reader_that_never_reads_is_dropped_and_hurts_nobody() {
         .http2_initial_stream_window_size(Some(1))
         .build()
         .expect("an HTTP client");
-    let deaf = Listener {
+    let deaf = StreamClient {
         http,
         nodes: vec![cluster.api(0)],
     };
     let _held = deaf.open(0, &format!("{AUDIT}?after=0")).await.expect("a stream");
-    let listener = Listener::new(&cluster, &cluster.administrator());
+    let listener = StreamClient::new(&cluster, &cluster.administrator());
     let mut stream = listener.open(0, EVENTS).await.expect("a stream");
     for version in 1..200 {
         assert_eq!(
@@ -606,7 +606,7 @@ async fn a_reader_that_never_reads_is_dropped_and_hurts_nobody() {
 }
 
 #[tokio::test]
-async fn the_command_keeps_its_place_in_a_file() {
+async fn follow_saves_its_position_in_a_file() {
     let cluster = TestCluster::builder().nodes(1).start().await;
     let state = cluster.path().join("place");
     let state = state.to_str().expect("a path in UTF-8");
@@ -617,7 +617,7 @@ async fn the_command_keeps_its_place_in_a_file() {
         for value in 0..10 {
             client.put("a", &[round as u8, value]).await.expect("a put");
         }
-        let followed = Followed::start(&cluster, &arguments);
+        let followed = FollowCommand::start(&cluster, &arguments);
         let is_last = move |event: &Value| event["data"]["version"] == round * 10;
         for event in followed.until(is_last).await {
             let version = event["data"]["version"].as_u64().expect("a version");
@@ -630,7 +630,7 @@ async fn the_command_keeps_its_place_in_a_file() {
     assert_eq!(versions, (1..=30).collect::<Vec<u64>>());
 }
 
-impl Listener {
+impl StreamClient {
     fn new(cluster: &TestCluster, identity: &Identity) -> Self {
         let settings = cluster.settings(Some(identity));
         let http = reqwest::Client::builder()
@@ -692,12 +692,12 @@ impl Stream {
 }
 
 /// A running `conclave … follow`, which is killed when dropped.
-struct Followed {
+struct FollowCommand {
     _command: Child,
     lines: Lines<BufReader<ChildStdout>>,
 }
 
-impl Followed {
+impl FollowCommand {
     fn start(cluster: &TestCluster, arguments: &[&str]) -> Self {
         let mut command = cluster.command();
         command.arg("--json").args(arguments).stdout(Stdio::piped());

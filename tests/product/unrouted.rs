@@ -9,7 +9,7 @@ use reqwest::{Method, header::ALLOW};
 use serde_json::json;
 
 #[tokio::test]
-async fn each_apis_clients_are_told_in_its_form_that_nothing_is_there() {
+async fn unknown_paths_get_an_error_in_the_format_of_their_api() {
     let cluster = TestCluster::builder().nodes(1).start().await;
     let caller = Setec::administrator(&cluster);
     for path in [
@@ -53,7 +53,7 @@ async fn each_apis_clients_are_told_in_its_form_that_nothing_is_there() {
 }
 
 #[tokio::test]
-async fn whoever_takes_another_method_says_which() {
+async fn a_wrong_method_is_rejected_with_the_allowed_ones() {
     let cluster = TestCluster::builder().nodes(1).start().await;
     let caller = Setec::administrator(&cluster);
     for (method, path, taken) in [

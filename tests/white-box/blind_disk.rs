@@ -82,7 +82,7 @@ const MARKS: [&str; 20] = [
 ];
 
 #[tokio::test]
-async fn no_mark_lies_on_any_disk() {
+async fn no_marker_is_stored_in_plaintext() {
     let (mut cluster, given_out) = after_the_workload(None).await;
     let marks: Vec<&str> = MARKS
         .into_iter()
@@ -170,7 +170,7 @@ async fn no_mark_lies_on_any_disk() {
 
 /// A control: with a leak injected, the same workload and search find it.
 #[tokio::test]
-async fn an_edge_that_leaks_what_it_copies_is_found() {
+async fn the_search_finds_an_injected_leak() {
     let (mut cluster, _) = after_the_workload(Some(preloadable("leak"))).await;
     let scratch = tempfile::tempdir().expect("a temporary folder");
     let search = Search::for_marks(&MARKS);
@@ -187,7 +187,7 @@ async fn an_edge_that_leaks_what_it_copies_is_found() {
 }
 
 #[tokio::test]
-async fn an_edge_that_forgets_to_seal_is_found() {
+async fn the_search_finds_data_that_was_not_encrypted() {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let cluster = lone_node::start(folder.path()).await;
     let leaked = |mark: &str| Sealed {

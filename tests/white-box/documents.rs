@@ -25,7 +25,7 @@ struct Block {
 }
 
 #[test]
-fn links_lead_somewhere() {
+fn links_resolve() {
     check_all(Document::broken_links);
 }
 

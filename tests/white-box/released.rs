@@ -17,24 +17,24 @@ use std::{
 const FORMAT_1: &str = "format-1";
 
 /// The expected state of a secret in the fixture.
-struct Stored {
+struct StoredSecret {
     name: &'static str,
     versions: &'static [u32],
     active: u32,
     value: &'static [u8],
 }
 
-const SECRETS: [Stored; 4] = [
+const SECRETS: [StoredSecret; 4] = [
     stored("app/after-rotation", &[1], 1, b"later"),
     stored("app/numbered", &[4_000_000_000], 4_000_000_000, b"far"),
     stored("app/password", &[2, 3], 2, b"second"),
     stored("Übung/Wert mit Leerzeichen", &[1], 1, b"\0\xff\n"),
 ];
 /// Written after the backup, when node-3 had been killed.
-const LAST: Stored = stored("app/after-kill", &[1], 1, b"without node-3");
+const LAST: StoredSecret = stored("app/after-kill", &[1], 1, b"without node-3");
 
 #[tokio::test]
-async fn released_data_directories_open_and_go_on() {
+async fn released_data_directories_open_and_accept_writes() {
     let mut cluster = nodes_without_data(TestCluster::builder()).await;
     for node in 0..3 {
         unpack(&cluster, FORMAT_1, node);
@@ -171,7 +171,7 @@ async fn nodes_without_data(builder: Builder) -> TestCluster {
     cluster
 }
 
-async fn assert_holds(client: &Client, secrets: impl IntoIterator<Item = &Stored>) {
+async fn assert_holds(client: &Client, secrets: impl IntoIterator<Item = &StoredSecret>) {
     for secret in secrets {
         let name = secret.name;
         let info = eventually("the secret is there", PATIENCE, async || {
@@ -196,8 +196,13 @@ async fn assert_holds(client: &Client, secrets: impl IntoIterator<Item = &Stored
     }
 }
 
-const fn stored(name: &'static str, versions: &'static [u32], active: u32, value: &'static [u8]) -> Stored {
-    Stored {
+const fn stored(
+    name: &'static str,
+    versions: &'static [u32],
+    active: u32,
+    value: &'static [u8],
+) -> StoredSecret {
+    StoredSecret {
         name,
         versions,
         active,

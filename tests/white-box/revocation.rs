@@ -38,10 +38,10 @@ use x509_parser::prelude::{FromDer, X509Certificate};
 
 const APP: &str = "uri:app";
 /// The time within which every node must reject a certificate, with a large margin for busy hosts.
-const BRIEFLY: Duration = Duration::from_secs(20);
+const REVOCATION_TIMEOUT: Duration = Duration::from_secs(20);
 
 #[tokio::test]
-async fn a_stolen_client_certificate_is_refused_by_every_node_for_good() {
+async fn a_revoked_client_certificate_is_rejected_permanently_by_every_node() {
     let mut cluster = TestCluster::builder()
         .production()
         .grant(APP, &["get", "info", "put"], &["app/*"])
@@ -79,11 +79,15 @@ async fn a_stolen_client_certificate_is_refused_by_every_node_for_good() {
     assert!(said.contains(APP) && said.contains("is revoked"), "{said}");
     let fingerprint = fingerprint_of(&stolen.certificate);
     let until_refused = async |cluster: &TestCluster, node: usize| {
-        eventually("the node refuses it", BRIEFLY, async || {
-            match health(cluster, node, &cluster.http(Some(&stolen))).await {
-                Err(_) => Ok(()),
-                Ok(status) => Err(format!("node {node} answers {status}")),
-            }
+        eventually("the node refuses it", REVOCATION_TIMEOUT, async || match health(
+            cluster,
+            node,
+            &cluster.http(Some(&stolen)),
+        )
+        .await
+        {
+            Err(_) => Ok(()),
+            Ok(status) => Err(format!("node {node} answers {status}")),
         })
         .await;
     };
@@ -97,7 +101,7 @@ async fn a_stolen_client_certificate_is_refused_by_every_node_for_good() {
             .expect("the new certificate");
     }
     for stream in streams {
-        tokio::time::timeout(BRIEFLY, read_to_end(stream))
+        tokio::time::timeout(REVOCATION_TIMEOUT, read_to_end(stream))
             .await
             .expect("the stream ends");
     }
@@ -181,7 +185,7 @@ async fn a_stolen_client_certificate_is_refused_by_every_node_for_good() {
 }
 
 #[tokio::test]
-async fn a_stolen_node_certificate_is_cut_off_until_its_node_has_another() {
+async fn a_node_with_a_revoked_certificate_is_isolated_until_it_gets_a_new_one() {
     let mut cluster = TestCluster::builder().start().await;
     let behind = (cluster.leader().await + 1) % 3;
     let client = cluster.client().at((behind + 1) % 3);
@@ -258,7 +262,7 @@ async fn a_stolen_node_certificate_is_cut_off_until_its_node_has_another() {
 }
 
 #[tokio::test]
-async fn lists_of_an_authority_are_read_again_and_what_cannot_be_read_changes_nothing() {
+async fn crls_are_reloaded_and_an_unreadable_one_changes_nothing() {
     let mut cluster = TestCluster::builder()
         .nodes(1)
         .production()
@@ -307,7 +311,7 @@ async fn lists_of_an_authority_are_read_again_and_what_cannot_be_read_changes_no
 
     publish(&[&stolen]);
     reload(&mut cluster, "conclave_reloads_total").await;
-    eventually("it is refused", BRIEFLY, async || {
+    eventually("it is refused", REVOCATION_TIMEOUT, async || {
         match health(&cluster, 0, &held).await {
             Err(_) => Ok(()),
             Ok(status) => Err(status.to_string()),
@@ -327,7 +331,7 @@ async fn lists_of_an_authority_are_read_again_and_what_cannot_be_read_changes_no
 
 /// A node cannot know the revocations more recently than one round trip ago, whatever the staleness bound.
 #[tokio::test]
-async fn callers_with_a_certificate_are_served_however_fresh_polls_have_to_be() {
+async fn certificate_callers_are_served_with_any_staleness_bound() {
     let cluster = TestCluster::builder()
         .nodes(3)
         .setting("cluster.staleness_bound_ms", "1")
@@ -346,7 +350,7 @@ async fn callers_with_a_certificate_are_served_however_fresh_polls_have_to_be() 
 
 /// An operator who repairs a cluster must see its members, even on a node whose revocation list is stale.
 #[tokio::test]
-async fn a_node_that_was_cut_off_lists_members_and_certificates() {
+async fn a_partitioned_node_lists_members_and_certificates() {
     let mut cluster = TestCluster::builder().nodes(3).start().await;
     cluster.client().put("a", b"value").await.expect("a put");
     for node in [0, 1] {
@@ -371,7 +375,7 @@ async fn a_node_that_was_cut_off_lists_members_and_certificates() {
 
 /// An attacker with a node certificate but no keys deletes the stored revocations.
 #[tokio::test]
-async fn nobody_takes_a_revocation_back() {
+async fn a_revocation_cannot_be_undone() {
     let folder = tempfile::tempdir().expect("a folder");
     let cluster = lone_node::start(folder.path()).await;
     let follow =
@@ -447,7 +451,7 @@ async fn nobody_takes_a_revocation_back() {
 
 /// An operator revokes many made-up fingerprints.
 #[tokio::test]
-async fn invented_certificates_take_no_place_from_stolen_ones() {
+async fn made_up_fingerprints_cannot_crowd_out_real_revocations() {
     let folder = tempfile::tempdir().expect("a folder");
     let cluster = lone_node::start(folder.path()).await;
     let certificates = Arc::new(Certificates::default());
@@ -491,9 +495,9 @@ async fn invented_certificates_take_no_place_from_stolen_ones() {
 
 /// The host was suspended and resumed, like a laptop or a virtual machine.
 #[tokio::test]
-async fn after_a_suspension_what_was_known_is_old() {
-    struct Suspended(SystemClocks, Arc<AtomicU64>);
-    impl Clocks for Suspended {
+async fn revocation_state_is_stale_after_a_suspend() {
+    struct SuspendedClocks(SystemClocks, Arc<AtomicU64>);
+    impl Clocks for SuspendedClocks {
         fn wall_ms(&self) -> u64 {
             self.0.wall_ms() + self.1.load(Ordering::SeqCst)
         }
@@ -503,7 +507,7 @@ async fn after_a_suspension_what_was_known_is_old() {
     }
     let folder = tempfile::tempdir().expect("a folder");
     let suspended_ms = Arc::new(AtomicU64::new(0));
-    let clocks = Suspended(SystemClocks::default(), suspended_ms.clone());
+    let clocks = SuspendedClocks(SystemClocks::default(), suspended_ms.clone());
     let cluster = lone_node::start_with(folder.path(), |parts| parts.clocks = Arc::new(clocks)).await;
     // The bound is long enough that no new confirmation happens during the test.
     let revocations = follow(&cluster, &Arc::default(), &[], 8 * PATIENCE);

@@ -27,13 +27,13 @@ use std::{
 };
 
 #[tokio::test]
-async fn keys_that_are_missing_wrong_exposed_or_replaced() {
+async fn missing_wrong_exposed_and_replaced_seal_keys_are_handled() {
     let mut cluster = with_keys_of_their_own().await;
     cluster.client().put("app/password", b"first").await.expect("put");
     plaintext_stays_in_memory_and_is_never_compressed(&cluster).await;
     a_sealed_node_says_why_and_votes(&mut cluster).await;
     a_sealed_leader_with_unsealed_followers(&mut cluster).await;
-    another_wrapping(&mut cluster).await;
+    rewrap_with_new_seal_key(&mut cluster).await;
 }
 
 /// Checks that core dumps are disabled, that memory is locked or a warning is logged, and that responses are
@@ -254,7 +254,7 @@ async fn a_sealed_leader_with_unsealed_followers(cluster: &mut TestCluster) {
 
 /// Rewraps the keyring with a new seal key. No node stops, and nodes that still have the old key file warn
 /// about their next start.
-async fn another_wrapping(cluster: &mut TestCluster) {
+async fn rewrap_with_new_seal_key(cluster: &mut TestCluster) {
     let old_id = id_of(&key_of(cluster, 1));
     let new_key = cluster.path().join("new.key");
     let new_id = KeyFile::generate(&new_key).expect("a new key");
@@ -326,7 +326,7 @@ async fn another_wrapping(cluster: &mut TestCluster) {
 }
 
 #[tokio::test]
-async fn a_rotation_survives_load_and_the_death_of_the_node_that_reseals() {
+async fn a_rotation_survives_load_and_the_loss_of_the_reencrypting_node() {
     const SECRETS: usize = 120;
     let mut cluster = TestCluster::builder()
         .nodes(3)
@@ -401,7 +401,7 @@ async fn a_rotation_survives_load_and_the_death_of_the_node_that_reseals() {
 /// After the keys are replaced, an attacker with a backup and its seal key cannot sign new checkpoints or
 /// match new values against their digests. Earlier checkpoints and archives stay valid.
 #[tokio::test]
-async fn keys_that_leaked_are_replaced_and_what_they_signed_stays_good() {
+async fn leaked_keys_are_replaced_and_their_signatures_stay_valid() {
     let cluster = TestCluster::builder().nodes(3).start().await;
     let client = cluster.client();
     assert_eq!(client.put("app/password", b"value").await, Ok(1));

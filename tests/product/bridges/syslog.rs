@@ -16,7 +16,7 @@ const RSYSLOGD: &str = "/usr/sbin/rsyslogd";
 const INPUT: &str = include_str!("../../../deployment/rsyslog/conclave.conf");
 
 #[tokio::test]
-async fn rsyslog_takes_over_every_record_in_order() {
+async fn rsyslog_receives_every_entry_in_order() {
     if !Path::new(RSYSLOGD).exists() {
         return skip("rsyslog is missing (scripts/install-bridge-needs)");
     }

@@ -42,7 +42,7 @@ enum Answer {
 }
 
 #[tokio::test]
-async fn a_receiver_in_trouble_gets_every_event_in_order() {
+async fn an_unreliable_receiver_gets_every_event_in_order() {
     let mut cluster = TestCluster::builder().nodes(1).start().await;
     let port = Port::take();
     let address = format!("https://127.0.0.1:{}/events", port.number());

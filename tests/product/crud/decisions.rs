@@ -17,7 +17,7 @@ const URI: &str = "openbao+kv2://secret/app/api";
 
 /// How the mock PDP responds.
 #[derive(Clone)]
-enum Answers {
+enum PdpBehaviour {
     /// Returns this decision and context for every request.
     With(bool, Value),
     /// Returns this status and body.
@@ -28,15 +28,15 @@ enum Answers {
 }
 
 /// A mock PDP, which stops when dropped.
-struct Point {
+struct MockPdp {
     stand_in: StandIn,
-    answers: Arc<Mutex<Answers>>,
+    answers: Arc<Mutex<PdpBehaviour>>,
     asked: Arc<Mutex<Vec<Question>>>,
 }
 
-impl Point {
+impl MockPdp {
     async fn start() -> Self {
-        let answers = Arc::new(Mutex::new(Answers::With(true, json!({}))));
+        let answers = Arc::new(Mutex::new(PdpBehaviour::With(true, json!({}))));
         let asked: Arc<Mutex<Vec<Question>>> = Arc::default();
         let (next, noted) = (answers.clone(), asked.clone());
         let stand_in = StandIn::start(move |question: Question| {
@@ -58,7 +58,7 @@ impl Point {
         }
     }
 
-    fn answer(&self, answers: Answers) {
+    fn answer(&self, answers: PdpBehaviour) {
         *self.answers.lock().expect("a lock") = answers;
     }
 
@@ -68,14 +68,14 @@ impl Point {
     }
 }
 
-fn reply(answers: &Answers, question: &Question) -> Option<Reply> {
+fn reply(answers: &PdpBehaviour, question: &Question) -> Option<Reply> {
     let asked: Value = serde_json::from_str(&question.body).expect("JSON");
     let decided = |decision: bool, context: &Value| json!({ "decision": decision, "context": context });
     Some(match answers {
-        Answers::Nothing => return None,
-        Answers::Text(status, text) => Reply::with(*status, text),
-        Answers::With(decision, context) => Reply::of(decided(*decision, context)),
-        Answers::Only(purpose) => {
+        PdpBehaviour::Nothing => return None,
+        PdpBehaviour::Text(status, text) => Reply::with(*status, text),
+        PdpBehaviour::With(decision, context) => Reply::of(decided(*decision, context)),
+        PdpBehaviour::Only(purpose) => {
             let decide = |asked: &Value| decided(asked["action"]["name"] == *purpose, &json!({"id": 7}));
             match asked["evaluations"].as_array() {
                 Some(each) => Reply::of(json!({"evaluations": each.iter().map(decide).collect::<Vec<_>>()})),
@@ -88,7 +88,7 @@ fn reply(answers: &Answers, question: &Question) -> Option<Reply> {
 struct Fixture {
     cluster: TestCluster,
     provider: Provider,
-    point: Point,
+    point: MockPdp,
     /// The JWT that `ann` presents.
     token: String,
     ann: Crud,
@@ -97,7 +97,7 @@ struct Fixture {
 
 /// Starts a cluster with a decision point, and writes the first version of [`URI`] as `ann`.
 async fn start(nodes: usize) -> Fixture {
-    let (provider, point) = (Provider::start().await, Point::start().await);
+    let (provider, point) = (Provider::start().await, MockPdp::start().await);
     let token_file = tempfile::NamedTempFile::new().expect("a temporary file");
     std::fs::write(token_file.path(), "for-the-point\n").expect("it is written");
     let cluster = TestCluster::builder()
@@ -122,7 +122,7 @@ async fn start(nodes: usize) -> Fixture {
 
     // `ann` has no grant. The PDP's permit is sufficient.
     let context = json!({"decision_id": "d-1", "obligations": ["notify", {"id": "ttl", "value": 300}]});
-    point.answer(Answers::With(true, context));
+    point.answer(PdpBehaviour::With(true, context));
     ann.write(URI, json!({"password": "s3cret"})).await.expect(200);
     Fixture {
         cluster,
@@ -135,7 +135,7 @@ async fn start(nodes: usize) -> Fixture {
 }
 
 #[tokio::test]
-async fn the_decision_point_is_told_who_does_what_and_no_secret() {
+async fn the_decision_point_gets_the_caller_and_action_but_no_value() {
     let fixture = start(1).await;
     let Fixture {
         provider,
@@ -196,18 +196,18 @@ async fn only_a_plain_permit_allows_a_request() {
 
     for (answers, status, code, effect) in [
         (
-            Answers::With(false, json!({"id": "d-2"})),
+            PdpBehaviour::With(false, json!({"id": "d-2"})),
             403,
             "SECRET_AUTHZ_FAILED",
             "deny",
         ),
         (
-            Answers::With(true, json!({"id": "d-3", "obligations": ["redact"]})),
+            PdpBehaviour::With(true, json!({"id": "d-3", "obligations": ["redact"]})),
             403,
             "SECRET_AUTHZ_FAILED",
             "deny",
         ),
-        (Answers::Nothing, 503, "PDP_UNAVAILABLE", "indeterminate"),
+        (PdpBehaviour::Nothing, 503, "PDP_UNAVAILABLE", "indeterminate"),
         (
             text(200, r#"{"decision": "true"}"#),
             503,
@@ -265,7 +265,7 @@ async fn only_a_plain_permit_allows_a_request() {
         );
         assert!(record["decision_id"].is_string(), "{record}");
     }
-    point.answer(Answers::With(true, json!({})));
+    point.answer(PdpBehaviour::With(true, json!({})));
     let versions = ann.get("/versions", &[("uri", URI)]).await.expect(200).json();
     assert_eq!(versions["current_version"], 1, "{versions}");
     let permitted = cluster.succeed(&[
@@ -294,7 +294,7 @@ async fn a_decision_point_that_hangs_does_not_block_other_apis() {
     let Fixture {
         cluster, point, ann, ..
     } = &fixture;
-    point.answer(Answers::Nothing);
+    point.answer(PdpBehaviour::Nothing);
     let storm: Vec<_> = (0..100)
         .map(|_| {
             let ann = ann.clone();
@@ -312,8 +312,8 @@ async fn a_decision_point_that_hangs_does_not_block_other_apis() {
 }
 
 #[tokio::test]
-async fn several_operations_are_decided_at_once_and_recorded_each() {
-    let (provider, point) = (Provider::start().await, Point::start().await);
+async fn bulk_operations_are_decided_in_one_batch_and_audited_separately() {
+    let (provider, point) = (Provider::start().await, MockPdp::start().await);
     let cluster = TestCluster::builder()
         .nodes(1)
         .setting("crud.require_auth", "true")
@@ -323,7 +323,7 @@ async fn several_operations_are_decided_at_once_and_recorded_each() {
         .start()
         .await;
     let ann = Crud::nobody(&cluster).with(&provider.token("ann"));
-    point.answer(Answers::Only("write"));
+    point.answer(PdpBehaviour::Only("write"));
     // The secret must exist already, or each operation would be decided again separately.
     ann.write(URI, json!({"a": 0})).await.expect(200);
     point.asked();
@@ -372,15 +372,15 @@ async fn several_operations_are_decided_at_once_and_recorded_each() {
     refused(&ann.get("/audit", &[]).await, 403, "SECRET_AUTHZ_FAILED");
 
     // If the PDP has no batch endpoint, each operation is sent separately.
-    point.answer(Answers::Text(404, "there is no such path".to_owned()));
+    point.answer(PdpBehaviour::Text(404, "there is no such path".to_owned()));
     let undecided = ann.post("/bulk", operations).await.expect(200).json();
     let first = &undecided["results"][0]["error"]["code"];
     assert_eq!(first, "PDP_UNAVAILABLE", "{undecided}");
     assert_eq!(point.asked().len(), 4);
 }
 
-fn text(status: u16, text: &str) -> Answers {
-    Answers::Text(status, text.to_owned())
+fn text(status: u16, text: &str) -> PdpBehaviour {
+    PdpBehaviour::Text(status, text.to_owned())
 }
 
 #[track_caller]

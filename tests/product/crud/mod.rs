@@ -6,7 +6,7 @@ mod clients;
 mod decision_point;
 mod decisions;
 mod document;
-mod figures;
+mod latency;
 mod mounts;
 mod provider;
 mod routes;

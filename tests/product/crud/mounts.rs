@@ -8,7 +8,7 @@ use serde_json::json;
 use std::collections::BTreeMap;
 
 #[tokio::test]
-async fn a_store_that_was_unmounted_is_written_to_at_no_node() {
+async fn no_node_writes_to_a_disabled_mount() {
     let cluster = TestCluster::builder().nodes(3).start().await;
     let (root, dev) = (Vault::root(&cluster), Crud::nobody(&cluster));
     let write_everywhere = async || {
@@ -40,7 +40,7 @@ async fn a_store_that_was_unmounted_is_written_to_at_no_node() {
 /// An entry has the requested URI or, for a request through another API, the URI that currently resolves to
 /// the secret.
 #[tokio::test]
-async fn the_audit_names_secrets_by_uris_whichever_api_wrote_them() {
+async fn the_audit_log_names_secrets_by_uri_for_every_api() {
     let cluster = TestCluster::builder().nodes(1).start().await;
     let (root, dev) = (Vault::root(&cluster), Crud::nobody(&cluster));
     let store = json!({"type": "kv", "options": {"version": "2"}});

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 const URI: &str = "openbao+kv2://secret/app/api";
 
 #[tokio::test]
-async fn who_a_token_names_may_do_what_scopes_and_grants_say() {
+async fn a_token_is_limited_by_its_scopes_and_grants() {
     let provider = Provider::start().await;
     let cluster = TestCluster::builder()
         .nodes(3)
@@ -90,7 +90,7 @@ async fn who_a_token_names_may_do_what_scopes_and_grants_say() {
     refused(&missing, 401, "UNAUTHENTICATED");
     assert_eq!(missing.header("www-authenticate"), "Bearer");
 
-    tokens_that_prove_nothing(&provider, &nobody).await;
+    invalid_tokens_are_rejected(&provider, &nobody).await;
 
     // No rejected write created a version.
     let versions = ann.get("/versions", &[("uri", URI)]).await.expect(200).json();
@@ -142,7 +142,7 @@ async fn who_a_token_names_may_do_what_scopes_and_grants_say() {
 }
 
 /// Checks that every node rejects each invalid token with the reason.
-async fn tokens_that_prove_nothing(provider: &Provider, nobody: &Crud) {
+async fn invalid_tokens_are_rejected(provider: &Provider, nobody: &Crud) {
     let good = provider.claims("ann", "secrets.read");
     let signer = &provider.signer;
     let now_s = good["iat"].as_u64().expect("a time");

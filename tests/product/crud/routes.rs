@@ -15,7 +15,7 @@ const SECRET: &str = "openbao+kv2://secret/";
 
 /// Otherwise its operations could run minutes later and overwrite newer writes.
 #[tokio::test]
-async fn a_node_without_a_majority_gives_up_a_bulk_request_at_once() {
+async fn a_bulk_request_fails_fast_without_a_quorum() {
     let mut cluster = TestCluster::builder()
         .nodes(3)
         .setting("limits.request_timeout_ms", "2000")

@@ -20,7 +20,7 @@ const SCOPES: [&str; 7] = [
 ];
 
 #[tokio::test]
-async fn each_path_wants_its_own_scope_and_has_its_own_purpose() {
+async fn each_route_requires_its_scope_and_audits_its_purpose() {
     let provider = Provider::start().await;
     let cluster = TestCluster::builder()
         .nodes(1)
@@ -96,11 +96,11 @@ async fn each_path_wants_its_own_scope_and_has_its_own_purpose() {
     let field = format!("{URI}#a");
     refused(&bob.delete(&[("uri", &field)]).await, 403, "SECRET_AUTHZ_FAILED");
     assert_eq!(denied(&cluster, "bob"), ["delete"]);
-    events_end_with_their_token(&provider, &nobody).await;
+    an_event_stream_closes_when_its_token_expires(&provider, &nobody).await;
 }
 
 /// Checks that an event stream closes when its token expires, although the connection itself has no identity.
-async fn events_end_with_their_token(provider: &Provider, nobody: &Crud) {
+async fn an_event_stream_closes_when_its_token_expires(provider: &Provider, nobody: &Crud) {
     let mut claims = provider.claims("cleo", "secrets.read_metadata");
     claims["exp"] = json!(claims["iat"].as_u64().expect("a time") + 3);
     let cleo = nobody.with(&provider.signer.sign(&claims));

@@ -7,7 +7,7 @@ use serde_json::json;
 const YAML: &str = "yaml://app/api";
 
 #[tokio::test]
-async fn only_a_cluster_for_development_is_open() {
+async fn only_a_dev_cluster_allows_requests_without_tokens() {
     let mut cluster = TestCluster::builder().nodes(1).start().await;
     let dev = Crud::nobody(&cluster);
     dev.write(YAML, json!({"a": 1})).await.expect(200);
@@ -57,7 +57,7 @@ async fn only_a_cluster_for_development_is_open() {
 }
 
 #[tokio::test]
-async fn no_other_cluster_starts_without_tokens_and_scopes() {
+async fn a_production_node_does_not_start_with_authentication_disabled() {
     let mut cluster = TestCluster::builder()
         .nodes(1)
         .production()

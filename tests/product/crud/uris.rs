@@ -18,7 +18,7 @@ use std::{
 };
 
 #[tokio::test]
-async fn uris_are_read_as_their_official_parser_reads_them() {
+async fn uri_parsing_matches_the_official_parser() {
     let is_there = Command::new("python3")
         .args(["-c", "import secrets_sdk"])
         .output();

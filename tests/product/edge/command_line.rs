@@ -20,7 +20,7 @@ use tokio::{
 };
 
 #[tokio::test]
-async fn people_at_a_terminal() {
+async fn prompts_and_confirmations_work_on_a_terminal() {
     let cluster = TestCluster::builder()
         .nodes(1)
         .setting("cluster.scrub_bytes_per_s", "1")
@@ -124,7 +124,7 @@ async fn verified_at_a_terminal(cluster: &TestCluster) {
 }
 
 #[tokio::test]
-async fn every_command_speaks_json() {
+async fn every_command_supports_json() {
     let cluster = TestCluster::builder().nodes(1).start().await;
     let folder = cluster.path().to_string_lossy().into_owned();
     let config = cluster.node(0).config.to_string_lossy().into_owned();
@@ -171,7 +171,7 @@ async fn every_command_speaks_json() {
 }
 
 #[test]
-fn configurations_are_judged_line_by_line() {
+fn config_check_reports_errors_by_line() {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let path = folder.path().join("node.toml");
     let check = |text: &str, more: &[&str]| {
@@ -259,7 +259,7 @@ fn shells_get_completions() {
 
 /// The commands that `conclave dev` prints can be pasted unchanged.
 #[tokio::test]
-async fn the_lines_of_dev_can_be_pasted() {
+async fn the_commands_that_dev_prints_can_be_pasted() {
     let outer = tempfile::tempdir().expect("a temporary folder");
     let folder = outer.path().join("a folder");
     let mut dev = tokio::process::Command::new(*PROGRAM)
@@ -382,7 +382,7 @@ async fn dev_at_a_terminal() {
 
 /// Sets up a production node with only `conclave pki` and `conclave seal generate-key`.
 #[tokio::test]
-async fn files_of_pki_make_a_node() {
+async fn pki_and_seal_commands_set_up_a_production_node() {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let ports = Ports::choose(PortChoice::Free, 1).expect("free ports");
     let ports = ports.nodes()[0];

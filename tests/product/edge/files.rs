@@ -15,7 +15,7 @@ use std::{
 };
 
 #[tokio::test]
-async fn every_authority_of_a_bundle_counts_however_it_was_saved() {
+async fn every_ca_in_a_bundle_is_loaded_whatever_its_formatting() {
     let mut cluster = TestCluster::builder().nodes(1).production().start().await;
     let bundle = cluster.layout().client_authority().0;
     let ours = fs::read_to_string(&bundle).expect("the client CA");
@@ -73,7 +73,7 @@ async fn every_authority_of_a_bundle_counts_however_it_was_saved() {
 }
 
 #[tokio::test]
-async fn a_bad_certificate_of_the_api_keeps_no_client_authority_in_force() {
+async fn a_bad_api_certificate_does_not_block_reloading_client_cas() {
     let mut cluster = TestCluster::builder().nodes(1).production().start().await;
     let (theirs, their_client) = other_client(&cluster);
     let (old, new) = (
@@ -100,7 +100,7 @@ async fn a_bad_certificate_of_the_api_keeps_no_client_authority_in_force() {
 }
 
 #[tokio::test]
-async fn a_reload_locks_nobody_out() {
+async fn reloading_empty_or_missing_grants_causes_no_lockout() {
     let mut cluster = TestCluster::builder().nodes(1).production().start().await;
     let grants = cluster.layout().grants();
     let whole = fs::read_to_string(&grants).expect("the grants");
@@ -189,7 +189,7 @@ async fn a_reload_locks_nobody_out() {
 }
 
 #[tokio::test]
-async fn check_start_and_reload_have_one_rule_for_who_may_read_a_key() {
+async fn check_start_and_reload_apply_the_same_key_file_permissions() {
     let mut cluster = TestCluster::builder().nodes(1).production().start().await;
     let folder = folder(&cluster);
     let keys = ["api.key", "node.key"].map(|name| folder.join(name));
@@ -248,7 +248,7 @@ const UNIT: &str = include_str!("../../../deployment/systemd/conclave.service");
 
 /// `ProcSubset=pid` hides /proc/stat, and without that there is no metric `process_start_time_seconds`.
 #[test]
-fn the_unit_leaves_the_node_all_of_proc() {
+fn the_systemd_unit_does_not_restrict_proc() {
     assert!(!UNIT.lines().any(|line| line.starts_with("ProcSubset=")));
 }
 
@@ -263,7 +263,7 @@ fn is_final(code: Option<i32>) -> bool {
 }
 
 #[tokio::test]
-async fn what_time_or_others_may_mend_ends_no_node_for_good() {
+async fn transient_startup_errors_do_not_prevent_a_restart() {
     let mut cluster = TestCluster::builder()
         .nodes(1)
         .production()

@@ -19,7 +19,7 @@ const PATHS: [&str; 11] = [
 ];
 
 #[tokio::test]
-async fn no_answer_to_head_has_a_body() {
+async fn a_response_to_head_has_no_body() {
     let cluster = TestCluster::builder().nodes(1).production().start().await;
     let administrator = cluster.administrator();
     for path in PATHS {

@@ -101,10 +101,10 @@ async fn a_certificate_names_one_principal() {
     }
     certificates_that_fail_the_handshake(&cluster).await;
     without_a_certificate(&cluster).await;
-    a_client_ca_that_contains_the_nodes_is_not_taken_up(&mut cluster).await;
+    a_client_ca_bundle_with_the_node_ca_is_rejected(&mut cluster).await;
 }
 
-async fn a_client_ca_that_contains_the_nodes_is_not_taken_up(cluster: &mut TestCluster) {
+async fn a_client_ca_bundle_with_the_node_ca_is_rejected(cluster: &mut TestCluster) {
     let (bundle, _) = cluster.layout().client_authority();
     let read = |path| fs::read_to_string(path).expect("a CA");
     let both = format!("{}\n{}", read(&bundle), read(&cluster.layout().authority()));
@@ -250,7 +250,7 @@ async fn without_a_certificate(cluster: &TestCluster) {
 }
 
 #[tokio::test]
-async fn dev_is_confined_to_clusters_made_so_on_loopback_without_a_tailnet() {
+async fn dev_access_requires_a_dev_cluster_on_loopback_without_a_tailnet() {
     // In a dev cluster, a caller without a certificate is `dev` and has all permissions. Every start warns
     // about that.
     let mut cluster = TestCluster::builder().nodes(1).start().await;
@@ -287,7 +287,7 @@ async fn dev_is_confined_to_clusters_made_so_on_loopback_without_a_tailnet() {
         config.remove("root_token_file");
     });
     cluster.restart(0).await;
-    refuses_nobody(&cluster).await;
+    assert_denies_anonymous_callers(&cluster).await;
     assert_eq!(loud(&cluster), 2);
     // With `dev`, a node refuses to start if other hosts can reach it or if it is on a tailnet.
     cluster.stop(0).await;
@@ -313,18 +313,18 @@ async fn dev_is_confined_to_clusters_made_so_on_loopback_without_a_tailnet() {
 
     // A cluster that was not bootstrapped as a dev cluster never becomes one.
     let mut cluster = TestCluster::builder().nodes(1).production().start().await;
-    refuses_nobody(&cluster).await;
+    assert_denies_anonymous_callers(&cluster).await;
     cluster.stop(0).await;
     folders::configure(&cluster, 0, |config| {
         config.insert("dev".into(), true.into());
     });
     cluster.restart(0).await;
-    refuses_nobody(&cluster).await;
+    assert_denies_anonymous_callers(&cluster).await;
     assert!(!cluster.client().status().await.expect("a status").dev);
     assert_eq!(loud(&cluster), 0);
 }
 
-async fn refuses_nobody(cluster: &TestCluster) {
+async fn assert_denies_anonymous_callers(cluster: &TestCluster) {
     let nobody = cluster.client_as(None);
     let refused = eventually("it answers", PATIENCE, async || {
         match nobody.get("dev/a", None).await {

@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 use std::{fs, path::Path};
 
 /// A Scaleway client that presents an arbitrary secret key, or none. It calls the nodes round-robin.
-struct Holder {
+struct KeyClient {
     http: Setec,
     presents: Option<String>,
     project_id: &'static str,
@@ -29,19 +29,22 @@ const TEAM: &str = "6170692d-7363-616c-6577-61792e636f6d";
 async fn a_key_works_everywhere_until_it_is_deleted() {
     let cluster = TestCluster::builder().nodes(3).start().await;
     let made = make(&cluster, 0, Permission::Full, None).await;
-    let holder = Holder::of(&cluster, &made.secret_key);
+    let holder = KeyClient::of(&cluster, &made.secret_key);
     for node in [1, 2, 0] {
         holder.at(node).list("fr-par").await.expect(200);
     }
     let upper_case = made.secret_key.to_uppercase();
-    Holder::of(&cluster, &upper_case).list("nl-ams").await.expect(200);
+    KeyClient::of(&cluster, &upper_case)
+        .list("nl-ams")
+        .await
+        .expect(200);
 
     // The other keys have fewer permissions.
     let secret = holder.create("fr-par", "/a", "x").await.expect(200).json();
     let reader = make(&cluster, 1, Permission::Read, Some("/a")).await;
-    let reader = Holder::of(&cluster, &reader.secret_key);
+    let reader = KeyClient::of(&cluster, &reader.secret_key);
     let writer = make(&cluster, 1, Permission::Write, Some("/b")).await;
-    let writer = Holder::of(&cluster, &writer.secret_key);
+    let writer = KeyClient::of(&cluster, &writer.secret_key);
     let path = format!("secrets/{}", secret["id"].as_str().expect("an id"));
     reader.ask(Method::GET, "fr-par", &path, None).await.expect(200);
     writer.ask(Method::GET, "fr-par", &path, None).await.expect(403);
@@ -56,7 +59,7 @@ async fn a_key_works_everywhere_until_it_is_deleted() {
     }
 
     // This API ignores client certificates.
-    let nobody = Holder {
+    let nobody = KeyClient {
         http: Setec::administrator(&cluster),
         presents: None,
         project_id: DEFAULT_PROJECT,
@@ -88,7 +91,7 @@ async fn a_key_works_everywhere_until_it_is_deleted() {
 }
 
 #[tokio::test]
-async fn who_is_not_known_is_told_why() {
+async fn an_unauthenticated_caller_gets_the_reason() {
     let mut cluster = TestCluster::builder().nodes(3).start().await;
     let request = CreateScalewayKey {
         ttl_ms: Some(1_000),
@@ -99,7 +102,7 @@ async fn who_is_not_known_is_told_why() {
         .create_scaleway_key(&request)
         .await
         .expect("a key");
-    let short = Holder::of(&cluster, &short.secret_key);
+    let short = KeyClient::of(&cluster, &short.secret_key);
     let refused = eventually("the key expires", PATIENCE, async || {
         match short.list("fr-par").await {
             answer if answer.status == 401 => Ok(answer),
@@ -109,7 +112,7 @@ async fn who_is_not_known_is_told_why() {
     assert_eq!(denied(&refused.await), ["api_key", "expired"]);
 
     let http = Setec::new(&cluster, None);
-    let holder = |presents: Option<&str>| Holder {
+    let holder = |presents: Option<&str>| KeyClient {
         http: http.clone(),
         presents: presents.map(str::to_owned),
         project_id: DEFAULT_PROJECT,
@@ -127,7 +130,7 @@ async fn who_is_not_known_is_told_why() {
         }
     }
     let known = make(&cluster, 0, Permission::Read, None).await;
-    let known = Holder::of(&cluster, &known.secret_key);
+    let known = KeyClient::of(&cluster, &known.secret_key);
     let unknown_region = known.list("us-east").await.expect(400).json();
     assert_eq!(unknown_region["details"][0]["argument_name"], "region");
 
@@ -154,7 +157,7 @@ async fn who_is_not_known_is_told_why() {
 }
 
 #[tokio::test]
-async fn a_project_is_a_namespace_and_a_region_a_store_in_it() {
+async fn a_project_is_a_namespace_and_a_region_is_a_mount() {
     let projects = format!(
         r#"{{ {TEAM} = "team", {} = "nowhere" }}"#,
         TEAM.replace("61", "00")
@@ -177,12 +180,12 @@ async fn a_project_is_a_namespace_and_a_region_a_store_in_it() {
         .await
         .expect("a key");
     assert_eq!(team.project_id, TEAM);
-    let team = Holder {
+    let team = KeyClient {
         project_id: TEAM,
-        ..Holder::of(&cluster, &team.secret_key)
+        ..KeyClient::of(&cluster, &team.secret_key)
     };
     let own = make(&cluster, 0, Permission::Full, None).await;
-    let own = Holder::of(&cluster, &own.secret_key);
+    let own = KeyClient::of(&cluster, &own.secret_key);
 
     // Each region and project has its own secrets, which the Vault API serves at the corresponding mount.
     for (holder, region, kept_at) in [
@@ -245,7 +248,7 @@ async fn a_project_is_a_namespace_and_a_region_a_store_in_it() {
 }
 
 #[tokio::test]
-async fn only_who_has_the_rights_gives_them_and_nothing_is_left_of_a_secret_key() {
+async fn keys_cannot_escalate_permissions_and_secret_keys_are_not_stored() {
     let all = ["get", "info", "put", "create-version", "activate", "delete"];
     let cluster = TestCluster::builder()
         .nodes(3)
@@ -287,7 +290,7 @@ async fn only_who_has_the_rights_gives_them_and_nothing_is_left_of_a_secret_key(
     ];
     let made: Value = serde_json::from_str(&cluster.succeed(&line)).expect("JSON");
     let secret_key = made["secret_key"].as_str().expect("a secret key");
-    let holder = Holder::of(&cluster, secret_key);
+    let holder = KeyClient::of(&cluster, secret_key);
     for node in 0..cluster.len() {
         holder.at(node).list("fr-par").await.expect(200);
     }
@@ -361,7 +364,7 @@ fn denied(refused: &Answer) -> [String; 2] {
     ["method", "reason"].map(|field| body[field].as_str().expect("a text").to_owned())
 }
 
-impl Holder {
+impl KeyClient {
     fn of(cluster: &TestCluster, secret_key: &str) -> Self {
         Self {
             http: Setec::new(cluster, None),

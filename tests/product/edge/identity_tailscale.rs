@@ -22,7 +22,7 @@ use tokio::{net::UnixListener, task::JoinHandle};
 const CAPABILITY: &str = "tailscale.com/cap/secrets";
 const CAPABILITY_OLDER: &str = "https://tailscale.com/cap/secrets";
 /// How long a node may cache a caller's identity and the daemon's status.
-const BELIEVED: Duration = Duration::from_secs(10);
+const CACHE_TTL: Duration = Duration::from_secs(10);
 
 /// Starts a daemon, and a node that queries it and has the secret `dev/a`.
 async fn start() -> (TestCluster, Daemon) {
@@ -205,7 +205,7 @@ async fn an_identity_is_cached_for_ten_seconds() {
         let sent_after = cached.elapsed();
         match status_of(cluster, &alice, "get", json!({"Name": "dev/a"})).await {
             403 => Ok(()),
-            200 if sent_after >= BELIEVED + Duration::from_secs(4) => {
+            200 if sent_after >= CACHE_TTL + Duration::from_secs(4) => {
                 panic!("it was believed for {sent_after:?}")
             }
             other => Err(other.to_string()),
@@ -214,7 +214,7 @@ async fn an_identity_is_cached_for_ten_seconds() {
     .await;
     let took = began.elapsed();
     assert!(
-        took >= BELIEVED - Duration::from_secs(1),
+        took >= CACHE_TTL - Duration::from_secs(1),
         "it was asked again after {took:?}"
     );
 }

@@ -55,7 +55,7 @@ async fn start() -> TestCluster {
 }
 
 #[tokio::test]
-async fn connections_that_would_take_the_nodes_own_files_are_refused_at_the_start() {
+async fn a_connection_limit_above_the_open_file_limit_fails_at_startup() {
     let cluster = TestCluster::builder().nodes(1).start_only(&[]).launch();
     let started = tokio::process::Command::new("sh")
         .args([
@@ -181,10 +181,14 @@ async fn a_connection_over_the_limit_waits() {
     let cluster = &start_with_principals().await;
     let mut open = Vec::new();
     for source in 0..CONNECTIONS {
-        open.push(Raw::open(cluster, 40 + source as u8).await.expect("a connection"));
+        open.push(
+            RawConnection::open(cluster, 40 + source as u8)
+                .await
+                .expect("a connection"),
+        );
     }
     // A further connection, from any source, waits until another one closes.
-    let mut waiting = Box::pin(Raw::open(cluster, 50));
+    let mut waiting = Box::pin(RawConnection::open(cluster, 50));
     assert!(timeout(Duration::from_secs(1), &mut waiting).await.is_err());
     drop(open.pop());
     waiting.await.expect("its turn comes");
@@ -214,7 +218,7 @@ async fn oversized_values_bodies_and_headers_are_rejected() {
     let (status, text) = requests::answer(too_long).await;
     assert_eq!(status, 400);
     assert!(text.contains("131072"), "{text}");
-    let mut raw = Raw::open(cluster, 20).await.expect("a connection");
+    let mut raw = RawConnection::open(cluster, 20).await.expect("a connection");
     raw.write(format!("{}transfer-encoding: chunked\r\n\r\n", head("list")))
         .await;
     for _ in 0..32 {
@@ -233,7 +237,7 @@ async fn oversized_values_bodies_and_headers_are_rejected() {
     assert_eq!(status, 413);
     assert!(text.contains("131072"), "{text}");
 
-    let mut raw = Raw::open(cluster, 20).await.expect("a connection");
+    let mut raw = RawConnection::open(cluster, 20).await.expect("a connection");
     raw.write(format!(
         "GET /conclave/v1/health HTTP/1.1\r\nhost: 127.0.0.1\r\nx: {}\r\n\r\n",
         "x".repeat(9_000)
@@ -254,7 +258,7 @@ async fn http_1_and_2_are_served() {
         (second.version(), second.status().as_u16()),
         (Version::HTTP_2, 200)
     );
-    let mut raw = Raw::open(cluster, 21).await.expect("a connection");
+    let mut raw = RawConnection::open(cluster, 21).await.expect("a connection");
     // Two requests on one connection.
     for end in ["keep-alive", "close"] {
         raw.write(format!(
@@ -272,15 +276,18 @@ async fn connections_per_source_are_limited() {
     let cluster = &start().await;
     let mut open = Vec::new();
     for _ in 0..CONNECTIONS_PER_SOURCE {
-        open.push(Raw::open(cluster, 22).await.expect("a connection"));
+        open.push(RawConnection::open(cluster, 22).await.expect("a connection"));
     }
-    assert!(Raw::open(cluster, 22).await.is_err(), "one more than its share");
+    assert!(
+        RawConnection::open(cluster, 22).await.is_err(),
+        "one more than its share"
+    );
     // Other sources are unaffected, and closing a connection frees a slot.
-    assert!(Raw::open(cluster, 23).await.is_ok());
+    assert!(RawConnection::open(cluster, 23).await.is_ok());
     assert!(cluster.client().list().await.is_ok());
     drop(open.pop());
     eventually("a place is free", PATIENCE, async || {
-        Raw::open(cluster, 22)
+        RawConnection::open(cluster, 22)
             .await
             .map(drop)
             .map_err(|error| error.to_string())
@@ -294,9 +301,9 @@ async fn slow_clients_time_out() {
     let cluster = &start().await;
     let began = Instant::now();
     let mut silent = connect(cluster, 24).await.expect("a connection");
-    let mut headers = Raw::open(cluster, 24).await.expect("a connection");
+    let mut headers = RawConnection::open(cluster, 24).await.expect("a connection");
     headers.write("POST /api/list HTTP/1.1\r\nhost: 127").await;
-    let mut body = Raw::open(cluster, 24).await.expect("a connection");
+    let mut body = RawConnection::open(cluster, 24).await.expect("a connection");
     body.write(format!("{}content-length: 100\r\n\r\n{{\"Na", head("get")))
         .await;
     let mut nothing = Vec::new();
@@ -421,12 +428,14 @@ async fn a_stop_finishes_the_accepted_requests() {
     let mut accepted = accepted_in_part(cluster, &administrator, 26, "{\"Na").await;
     cluster.signal(0, Signal::TERM);
     // The node stops accepting connections.
-    eventually("the listener is closed", PATIENCE, async || {
-        match Raw::open(cluster, 27).await {
+    eventually(
+        "the listener is closed",
+        PATIENCE,
+        async || match RawConnection::open(cluster, 27).await {
             Ok(_) => Err("it still accepts".to_owned()),
             Err(_) => Ok(()),
-        }
-    })
+        },
+    )
     .await;
     // It still responds to the accepted request.
     accepted.write("me\":\"size\"}").await;
@@ -445,9 +454,9 @@ fn head(method: &str) -> String {
 
 /// Sends the headers of a `get` for the secret `size`, and returns the response's head. That is 100 Continue
 /// only once the node starts to read the body.
-async fn begun(cluster: &TestCluster, identity: &Identity, source: u8) -> (Raw, String) {
+async fn begun(cluster: &TestCluster, identity: &Identity, source: u8) -> (RawConnection, String) {
     let length = "{\"Name\":\"size\"}".len();
-    let mut raw = Raw::open_as(cluster, identity, source)
+    let mut raw = RawConnection::open_as(cluster, identity, source)
         .await
         .expect("a connection");
     raw.write(format!(
@@ -460,7 +469,12 @@ async fn begun(cluster: &TestCluster, identity: &Identity, source: u8) -> (Raw, 
 }
 
 /// Starts a `get` for the secret `size`, waits until the node reads the body, and sends this part of it.
-async fn accepted_in_part(cluster: &TestCluster, identity: &Identity, source: u8, sent: &str) -> Raw {
+async fn accepted_in_part(
+    cluster: &TestCluster,
+    identity: &Identity,
+    source: u8,
+    sent: &str,
+) -> RawConnection {
     let (mut raw, answer) = begun(cluster, identity, source).await;
     assert!(answer.starts_with("HTTP/1.1 100 "), "{answer}");
     raw.write(sent).await;
@@ -468,9 +482,9 @@ async fn accepted_in_part(cluster: &TestCluster, identity: &Identity, source: u8
 }
 
 /// An HTTP/1.1 connection from 127.0.0.`source`.
-struct Raw(TlsStream<TcpStream>);
+struct RawConnection(TlsStream<TcpStream>);
 
-impl Raw {
+impl RawConnection {
     /// Connects with the administrator's certificate.
     async fn open(cluster: &TestCluster, source: u8) -> io::Result<Self> {
         Self::open_as(cluster, &cluster.administrator(), source).await

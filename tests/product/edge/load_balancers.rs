@@ -48,7 +48,7 @@ const CHECKS: [(&str, &str); 11] = [
 ];
 
 #[tokio::test]
-async fn every_load_balancers_plain_check_is_answered() {
+async fn the_default_check_of_every_load_balancer_works() {
     let mut cluster = TestCluster::builder().production().start().await;
     let leader = cluster.leader().await;
     for node in [leader, (leader + 1) % cluster.len()] {

@@ -22,8 +22,8 @@ use std::{
 };
 
 #[tokio::test]
-async fn members_come_go_and_are_replaced() {
-    let mut cluster = three_and_one_to_come().await;
+async fn members_are_added_replaced_and_removed() {
+    let mut cluster = three_nodes_and_a_spare().await;
     let stop = Arc::new(AtomicBool::new(false));
     let load = tokio::spawn(keep_writing(cluster.client(), stop.clone()));
 
@@ -190,7 +190,7 @@ async fn members_come_go_and_are_replaced() {
 
 #[tokio::test]
 async fn vaults_api_promotes_a_member_and_demotes_none() {
-    let mut cluster = three_and_one_to_come().await;
+    let mut cluster = three_nodes_and_a_spare().await;
     cluster.spawn(3);
     done(run(&cluster, &["cluster", "add", "node-4"]).await);
     wait_for_voters(&cluster, &["node-1", "node-2", "node-3"]).await;
@@ -211,7 +211,7 @@ async fn vaults_api_promotes_a_member_and_demotes_none() {
 }
 
 /// Starts a three-node cluster whose configuration omits a fourth node, which is not running yet.
-async fn three_and_one_to_come() -> TestCluster {
+async fn three_nodes_and_a_spare() -> TestCluster {
     let mut cluster = TestCluster::builder()
         .nodes(4)
         .setting("cluster.rejoin", "manual")

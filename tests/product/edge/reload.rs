@@ -13,13 +13,13 @@ use std::{
 };
 
 /// The timeout of a client that is expected to be rejected.
-const BRIEFLY: Duration = Duration::from_secs(1);
+const SHORT_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[tokio::test]
-async fn running_nodes_take_up_new_authorities_and_withdraw_the_old() {
+async fn running_nodes_load_new_cas_and_drop_the_old_ones() {
     let mut cluster = TestCluster::builder().nodes(3).start().await;
     cluster.client().put("a", b"before").await.expect("a put");
-    let renewed = Renewed::make(&cluster);
+    let renewed = NewAuthorities::make(&cluster);
     let (old_authority, old_client) = (renewed.old_authority.clone(), cluster.administrator());
     let client = |node: usize, authority: &Path, identity: &Identity| {
         Client::new(&Settings {
@@ -53,7 +53,7 @@ async fn running_nodes_take_up_new_authorities_and_withdraw_the_old() {
     renewed.give_node_certificate(&cluster, 1);
     reload(&mut cluster, &[0, 1, 2], 2).await;
     for client in [&first, &second, &third] {
-        let refused = client.with_timeout(BRIEFLY).get("a", None).await.map(drop);
+        let refused = client.with_timeout(SHORT_TIMEOUT).get("a", None).await.map(drop);
         assert!(
             refused.is_err(),
             "a client of a CA that is not trusted yet: {refused:?}"
@@ -74,7 +74,7 @@ async fn running_nodes_take_up_new_authorities_and_withdraw_the_old() {
     .await;
     second.get("a", Some(2)).await.expect("the new version");
     for client in held.drain(..) {
-        let refused = client.with_timeout(BRIEFLY).get("a", None).await.map(drop);
+        let refused = client.with_timeout(SHORT_TIMEOUT).get("a", None).await.map(drop);
         assert!(refused.is_err(), "an old connection still serves: {refused:?}");
     }
 
@@ -133,7 +133,7 @@ async fn reload(cluster: &mut TestCluster, nodes: &[usize], times: u32) {
 }
 
 /// The new CAs and their certificates.
-struct Renewed {
+struct NewAuthorities {
     nodes: Authority,
     clients: Authority,
     /// The files with which clients trust the new and the old node CA.
@@ -143,7 +143,7 @@ struct Renewed {
     client: Identity,
 }
 
-impl Renewed {
+impl NewAuthorities {
     fn make(cluster: &TestCluster) -> Self {
         let make = |kind| Authority::generate(kind, "dev", Validity::days(1)).expect("an authority");
         let (nodes, clients) = (make(AuthorityKind::Nodes), make(AuthorityKind::Clients));

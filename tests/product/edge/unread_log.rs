@@ -13,7 +13,7 @@ use tokio::{
 const DROPPED: &str = "conclave_log_dropped_lines_total";
 
 #[tokio::test]
-async fn a_node_serves_and_stops_while_nobody_reads_its_log() {
+async fn a_node_serves_and_stops_while_its_log_is_blocked() {
     let cluster = TestCluster::builder()
         .nodes(1)
         // Log enough to fill every buffer quickly.

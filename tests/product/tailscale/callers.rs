@@ -19,15 +19,15 @@ pub const NAMES: &str = "app/*";
 const VALUE: &str = r#"{"a":"b"}"#;
 
 /// A request for a secret's value in one API.
-struct Way {
+struct ApiRequest {
     api: &'static str,
     ask: fn(&Setec, &str, &str) -> RequestBuilder,
     /// The status for an unknown key.
     unknown: u16,
 }
 
-const WAYS: [Way; 5] = [
-    Way {
+const API_REQUESTS: [ApiRequest; 5] = [
+    ApiRequest {
         api: "setec",
         ask: |http, key, name| {
             let body = json!({ "Name": name }).to_string();
@@ -35,7 +35,7 @@ const WAYS: [Way; 5] = [
         },
         unknown: 403,
     },
-    Way {
+    ApiRequest {
         api: "vault",
         ask: |http, key, name| {
             let request = http.bare(Method::GET, &format!("/v1/secret/data/{name}"));
@@ -43,7 +43,7 @@ const WAYS: [Way; 5] = [
         },
         unknown: 403,
     },
-    Way {
+    ApiRequest {
         api: "scaleway",
         ask: |http, key, name| {
             let (folder, name) = name.split_once('/').expect("a folder");
@@ -53,7 +53,7 @@ const WAYS: [Way; 5] = [
         },
         unknown: 401,
     },
-    Way {
+    ApiRequest {
         api: "crud",
         ask: |http, key, name| {
             let path = format!("/api/secrets/value?uri=openbao%2Bkv2%3A%2F%2Fsecret%2F{name}");
@@ -61,7 +61,7 @@ const WAYS: [Way; 5] = [
         },
         unknown: 401,
     },
-    Way {
+    ApiRequest {
         api: "conclave",
         ask: |http, key, name| {
             let body = json!({ "name": name, "version": 900, "value": "eA==" }).to_string();
@@ -88,18 +88,18 @@ async fn a_key_calls_every_api(cluster: &TestCluster, tailnet: &Tailnet) {
     let options = ["--scope", "secrets", "--tag", TAG];
     let reader = tailnet.beside(cluster, &options).await;
     let principal = format!("key:{}", reader.key_id());
-    for way in WAYS.iter().filter(|way| way.api != "conclave") {
+    for way in API_REQUESTS.iter().filter(|way| way.api != "conclave") {
         let ask = async |name| send((way.ask)(&reader.http, reader.key(), name)).await;
         let answer = ask("app/a").await.expect(200);
         assert!(has_value(&answer), "{}: {}", way.api, answer.text());
         let refused = ask("other/a").await;
         assert_eq!(refused.status, 403, "{}: {}", way.api, refused.text());
     }
-    what_it_may_not(&reader).await;
+    assert_other_routes_denied(&reader).await;
     recorded(cluster, &principal).await;
 
     // The scope `all` covers only the Tailscale API.
-    for way in &WAYS {
+    for way in &API_REQUESTS {
         let answer = send((way.ask)(&tailnet.http, tailnet.key(), "app/a")).await;
         assert_eq!(answer.status, 403, "{}: {}", way.api, answer.text());
         assert!(!answer.text().contains("tskey-"), "{}", answer.text());
@@ -108,7 +108,7 @@ async fn a_key_calls_every_api(cluster: &TestCluster, tailnet: &Tailnet) {
 }
 
 /// Checks that the key cannot use routes that grants do not cover.
-async fn what_it_may_not(reader: &Tailnet) {
+async fn assert_other_routes_denied(reader: &Tailnet) {
     let vault = async |method: &str, path: &str, body: Value| {
         let method = Method::from_bytes(method.as_bytes()).expect("a method");
         let request = reader.http.bare(method, &format!("/v1/{path}"));
@@ -189,7 +189,7 @@ async fn deleted(cluster: &TestCluster, tailnet: &Tailnet, reader: &Tailnet) {
     tailnet.delete(&path).await.expect(200);
     let deleted = Instant::now();
     for node in 0..cluster.len() {
-        for way in &WAYS {
+        for way in &API_REQUESTS {
             let answer = send((way.ask)(&reader.http.at(node), reader.key(), "app/a")).await;
             let expected = [way.unknown, 403];
             assert!(

@@ -9,7 +9,7 @@ use conclave_testkit::{
 use serde_json::{Value, json};
 
 /// An enrolled device.
-struct Joined {
+struct EnrolledDevice {
     id: String,
     /// A client that keeps its connections open.
     client: Client,
@@ -17,10 +17,10 @@ struct Joined {
 
 #[tokio::test]
 async fn devices_are_deleted_with_their_key_on_request() {
-    super::run(3, they_go_with_their_key_if_that_is_wanted).await;
+    super::run(3, check_deletion_with_key).await;
 }
 
-async fn they_go_with_their_key_if_that_is_wanted(cluster: &TestCluster, tailnet: &Tailnet) {
+async fn check_deletion_with_key(cluster: &TestCluster, tailnet: &Tailnet) {
     cluster.client().put("app/a", b"value").await.expect("a put");
     let key = json!({ "reusable": true, "tags": [TAG] });
     let (first, second) = (tailnet.auth_key(key.clone()).await, tailnet.auth_key(key).await);
@@ -29,7 +29,7 @@ async fn they_go_with_their_key_if_that_is_wanted(cluster: &TestCluster, tailnet
         join(cluster, tailnet, &first, "goes-2").await,
         join(cluster, tailnet, &second, "goes-3").await,
     ];
-    shown_and_selected(tailnet, &one, &first).await;
+    check_fields_and_filters(tailnet, &one, &first).await;
 
     let deleted = delete(cluster, &first, &[]);
     assert_eq!(deleted["devices"], 0, "{deleted}");
@@ -56,7 +56,7 @@ async fn they_go_with_their_key_if_that_is_wanted(cluster: &TestCluster, tailnet
 }
 
 /// Checks the device's fields and the list filters that Tailscale's client uses.
-async fn shown_and_selected(tailnet: &Tailnet, joined: &Joined, key: &Value) {
+async fn check_fields_and_filters(tailnet: &Tailnet, joined: &EnrolledDevice, key: &Value) {
     let path = format!("device/{}", joined.id);
     let shown = tailnet.get(&path).await.expect(200).json();
     for (field, expected) in [
@@ -93,7 +93,7 @@ async fn shown_and_selected(tailnet: &Tailnet, joined: &Joined, key: &Value) {
 }
 
 /// Checks that the audit entries have the IDs of the key and the device.
-async fn recorded(cluster: &TestCluster, key: &Value, joined: &Joined) {
+async fn recorded(cluster: &TestCluster, key: &Value, joined: &EnrolledDevice) {
     let records = requests::audit(cluster).await;
     let (key, device) = (id(key), joined.id.as_str());
     for (action, outcome, ids) in [
@@ -113,17 +113,17 @@ async fn recorded(cluster: &TestCluster, key: &Value, joined: &Joined) {
     }
 }
 
-async fn join(cluster: &TestCluster, tailnet: &Tailnet, key: &Value, name: &str) -> Joined {
+async fn join(cluster: &TestCluster, tailnet: &Tailnet, key: &Value, name: &str) -> EnrolledDevice {
     let machine = Machine::new(name);
     let joined = tailnet.join(secret(key), &machine).await.expect(200);
-    Joined {
+    EnrolledDevice {
         client: cluster.client_as(Some(&machine.identity(cluster, &joined))),
         id: joined.json()["device"].as_str().expect("an id").to_owned(),
     }
 }
 
 /// The number of nodes that serve the device.
-async fn served(cluster: &TestCluster, joined: &Joined) -> usize {
+async fn served(cluster: &TestCluster, joined: &EnrolledDevice) -> usize {
     let mut serving = 0;
     for node in 0..cluster.len() {
         serving += usize::from(joined.client.at(node).get("app/a", None).await.is_ok());

@@ -16,10 +16,10 @@ const NINETY_DAYS_S: i64 = 90 * 24 * 60 * 60;
 
 #[tokio::test]
 async fn the_documented_examples_work() {
-    super::run(1, async |_, tailnet| its_examples_work(tailnet).await).await;
+    super::run(1, async |_, tailnet| check_documented_examples(tailnet).await).await;
 }
 
-async fn its_examples_work(tailnet: &Tailnet) {
+async fn check_documented_examples(tailnet: &Tailnet) {
     let keys = format!("tailnet/{TAILNET}/keys");
     let made = its_key(tailnet, &keys).await;
     let one = format!("{keys}/{}", id(&made));
@@ -104,11 +104,11 @@ async fn its_key(tailnet: &Tailnet, keys: &str) -> Value {
 
 #[tokio::test]
 async fn the_fields_of_newer_clients_work() {
-    super::run(1, async |_, tailnet| what_newer_documents_say(tailnet).await).await;
+    super::run(1, async |_, tailnet| check_newer_fields(tailnet).await).await;
 }
 
 /// Checks the additions of newer clients and documentation.
-async fn what_newer_documents_say(tailnet: &Tailnet) {
+async fn check_newer_fields(tailnet: &Tailnet) {
     // `-` means the caller's tailnet, and the key may be a bearer token.
     let request = tailnet.bare("GET", "tailnet/-/keys").bearer_auth(tailnet.key());
     send(request).await.expect(200);

@@ -6,8 +6,8 @@ mod callers;
 mod clients;
 mod devices;
 mod document;
-mod ends;
-mod minted;
+mod expiry;
+mod leak_search;
 mod model;
 mod operators;
 mod requests;
@@ -33,5 +33,5 @@ async fn run(nodes: usize, scenario: impl AsyncFnOnce(&TestCluster, &Tailnet)) {
     let tailnet = Tailnet::full(&cluster).await;
 
     scenario(&cluster, &tailnet).await;
-    minted::no_secret_lies_anywhere(&mut cluster, &tailnet).await;
+    leak_search::assert_no_secret_leaked(&mut cluster, &tailnet).await;
 }

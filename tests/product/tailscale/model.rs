@@ -43,10 +43,10 @@ struct Device {
 
 #[tokio::test]
 async fn random_joins_and_deletions_match_a_model() {
-    super::run(3, async |_, tailnet| it_lets_in_whom_a_model_does(tailnet).await).await;
+    super::run(3, async |_, tailnet| run_against_model(tailnet).await).await;
 }
 
-async fn it_lets_in_whom_a_model_does(tailnet: &Tailnet) {
+async fn run_against_model(tailnet: &Tailnet) {
     let step = prop_oneof![
         2 => any::<bool>().prop_map(|reusable| Step::MakeKey { reusable }),
         1 => any::<usize>().prop_map(Step::DeleteKey),

@@ -13,10 +13,10 @@ pub const OPERATOR: &str = "uri:operator";
 
 #[tokio::test]
 async fn only_operators_create_api_keys() {
-    super::run(1, only_they_make_api_keys).await;
+    super::run(1, check_api_key_creation).await;
 }
 
-async fn only_they_make_api_keys(cluster: &TestCluster, tailnet: &Tailnet) {
+async fn check_api_key_creation(cluster: &TestCluster, tailnet: &Tailnet) {
     let run = |who: &str, arguments: &[&str]| -> Output {
         let mut command = cluster.command_as(Some(&cluster.identity(who)));
         let command = command.args(["--json", "keys"]).args(arguments);

@@ -18,10 +18,10 @@ const END: &str = "-----END CERTIFICATE REQUEST-----";
 
 #[tokio::test]
 async fn only_the_public_key_of_a_certificate_request_is_used() {
-    super::run(3, only_their_public_key_counts).await;
+    super::run(3, check_certificate_requests).await;
 }
 
-async fn only_their_public_key_counts(cluster: &TestCluster, tailnet: &Tailnet) {
+async fn check_certificate_requests(cluster: &TestCluster, tailnet: &Tailnet) {
     let key = tailnet.auth_key(json!({ "reusable": true })).await;
     let ask = async |name: &str, request: &str| {
         let body = json!({ "key": secret(&key), "csr": request, "name": name, "kind": "linux" });

@@ -36,7 +36,7 @@ enum Target {
 #[tokio::test]
 async fn each_scope_allows_only_its_own_requests() {
     super::run(1, async |cluster, tailnet| {
-        each_opens_its_own(cluster, tailnet).await;
+        check_each_scope(cluster, tailnet).await;
         // The search for leaked secrets that follows covers every kind of key.
         let minted = tailnet.minted().all();
         assert!(minted.len() > 20, "{} secrets", minted.len());
@@ -47,7 +47,7 @@ async fn each_scope_allows_only_its_own_requests() {
     .await;
 }
 
-async fn each_opens_its_own(cluster: &TestCluster, tailnet: &Tailnet) {
+async fn check_each_scope(cluster: &TestCluster, tailnet: &Tailnet) {
     let mut holders = Vec::new();
     for scope in SCOPES {
         holders.push((scope, tailnet.beside(cluster, &["--scope", scope]).await));
@@ -114,8 +114,8 @@ async fn each_opens_its_own(cluster: &TestCluster, tailnet: &Tailnet) {
             assert_eq!(answer.status, 200, "{what}");
         }
     }
-    lists_show_what_one_may_see(&holders).await;
-    whoever_sees_nothing_sees_himself(&holders).await;
+    lists_show_only_what_the_scope_allows(&holders).await;
+    a_key_without_read_scopes_sees_only_itself(&holders).await;
     let records = requests::audit(cluster).await;
     let denied = records.iter().filter(|record| record.outcome == "denied");
     let words = "the key lacks the scope devices:core:read";
@@ -123,7 +123,7 @@ async fn each_opens_its_own(cluster: &TestCluster, tailnet: &Tailnet) {
     assert!(denied.any(|detail| detail == words), "{words}");
 }
 
-async fn lists_show_what_one_may_see(holders: &[(&str, Tailnet)]) {
+async fn lists_show_only_what_the_scope_allows(holders: &[(&str, Tailnet)]) {
     for (held, expected) in [
         ("auth_keys:read", &["auth"][..]),
         ("oauth_keys", &["client"]),
@@ -141,7 +141,7 @@ async fn lists_show_what_one_may_see(holders: &[(&str, Tailnet)]) {
 }
 
 /// Checks that a key without a read scope sees only itself, and cannot tell whether another key ID exists.
-async fn whoever_sees_nothing_sees_himself(holders: &[(&str, Tailnet)]) {
+async fn a_key_without_read_scopes_sees_only_itself(holders: &[(&str, Tailnet)]) {
     let secrets = holder_of(holders, "secrets");
     let own = format!("tailnet/-/keys/{}", secrets.key_id());
     let shown = secrets.get(&own).await.expect(200).json();

@@ -27,10 +27,10 @@ struct Follower {
 
 #[tokio::test]
 async fn a_stream_ends_when_its_caller_loses_access() {
-    super::run(3, they_end_with_keys_and_machines).await;
+    super::run(3, check_streams_close).await;
 }
 
-async fn they_end_with_keys_and_machines(cluster: &TestCluster, tailnet: &Tailnet) {
+async fn check_streams_close(cluster: &TestCluster, tailnet: &Tailnet) {
     let all = tailnet
         .beside(cluster, &["--scope", "all", "--scope", "secrets"])
         .await;

@@ -9,11 +9,11 @@ use conclave_testkit::{
 use serde_json::{Value, json};
 
 #[tokio::test]
-async fn oauth_tokens_grant_no_more_than_their_client_and_end_with_it() {
-    super::run(3, they_give_what_they_have).await;
+async fn oauth_tokens_grant_no_more_than_their_client_and_are_revoked_with_it() {
+    super::run(3, check_tokens_do_not_escalate).await;
 }
 
-async fn they_give_what_they_have(cluster: &TestCluster, tailnet: &Tailnet) {
+async fn check_tokens_do_not_escalate(cluster: &TestCluster, tailnet: &Tailnet) {
     let scopes = json!(["auth_keys", "oauth_keys", "devices:core"]);
     let made = client(tailnet, scopes, json!(["tag:ci", "tag:prod"])).await;
     let token = tailnet.token(&made).await;

@@ -37,7 +37,7 @@ async fn log_in(vault: &Vault, role_id: &str, secret_id: &Value) -> (u16, Value)
 }
 
 #[tokio::test]
-async fn programs_log_in_by_a_secret_id_until_it_ends() {
+async fn a_secret_id_logs_in_until_it_is_destroyed() {
     let cluster = TestCluster::builder().nodes(3).start().await;
     let root = Vault::root(&cluster);
     let said = json!({"token_policies": ["app"], "token_ttl": "10m", "secret_id_ttl": "1h"});
@@ -134,7 +134,7 @@ async fn programs_log_in_by_a_secret_id_until_it_ends() {
 }
 
 #[tokio::test]
-async fn each_use_is_won_once_also_while_the_leader_dies() {
+async fn secret_id_uses_are_counted_exactly_during_a_failover() {
     let mut cluster = TestCluster::builder().nodes(3).start().await;
     let root = Vault::root(&cluster);
     let role_id = role(&root, json!({"token_policies": ["app"]})).await;

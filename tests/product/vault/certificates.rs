@@ -361,7 +361,7 @@ async fn a_login_at_a_sealed_node_is_503() {
 
 /// Without a client CA the handshake accepts any certificate, but a login still needs a matching role.
 #[tokio::test]
-async fn roles_decide_where_no_ca_vouches_for_clients() {
+async fn roles_decide_logins_without_a_client_ca() {
     let mut cluster = TestCluster::builder().nodes(1).start_only(&[]).launch();
     let any = "api_asks_for_any_certificate = true";
     replace(&cluster, 0, "client_authority", any);
@@ -490,7 +490,7 @@ fn replace(cluster: &TestCluster, node: usize, key: &str, other: &str) {
 /// Selects a certificate as Java and Go clients do: the first whose CA the server advertises, or the very
 /// first if it advertises none.
 #[derive(Debug)]
-struct Choosy(Vec<(Vec<u8>, SingleCertAndKey)>);
+struct CertificateSelector(Vec<(Vec<u8>, SingleCertAndKey)>);
 
 fn chooses_by_authority(cluster: &TestCluster, identities: &[&Identity]) -> Setec {
     let provider = rustls::crypto::ring::default_provider();
@@ -506,7 +506,7 @@ fn chooses_by_authority(cluster: &TestCluster, identities: &[&Identity]) -> Sete
         .settings(None)
         .tls()
         .expect("the client's files are there");
-    tls.client_auth_cert_resolver = Arc::new(Choosy(own.collect()));
+    tls.client_auth_cert_resolver = Arc::new(CertificateSelector(own.collect()));
     let http = reqwest::Client::builder()
         .tls_backend_preconfigured(tls)
         .no_proxy()
@@ -515,7 +515,7 @@ fn chooses_by_authority(cluster: &TestCluster, identities: &[&Identity]) -> Sete
     Setec::with(http.expect("an HTTP client"), cluster)
 }
 
-impl ResolvesClientCert for Choosy {
+impl ResolvesClientCert for CertificateSelector {
     fn resolve(&self, authorities: &[&[u8]], schemes: &[SignatureScheme]) -> Option<Arc<CertifiedKey>> {
         let is_asked_for = |issuer: &[u8]| authorities.is_empty() || authorities.contains(&issuer);
         let (_, chosen) = self.0.iter().find(|(issuer, _)| is_asked_for(issuer))?;

@@ -60,7 +60,7 @@ async fn hvac_passes_its_own_tests() {
 
 /// The official Vault CLI on a new cluster: first the operator commands, then the everyday ones.
 #[tokio::test]
-async fn the_command_vault_works() {
+async fn the_vault_cli_works() {
     let installed =
         Command::new(conclave_testkit::repository().join("scripts/install-vault-server")).output();
     let program = match installed {

@@ -6,7 +6,7 @@ use reqwest::header::CONTENT_TYPE;
 use serde_json::{Value, json};
 
 #[tokio::test]
-async fn every_command_of_vault_kv_finds_what_it_needs() {
+async fn the_requests_of_every_vault_kv_command_work() {
     let cluster = TestCluster::builder().nodes(1).start().await;
     let vault = Vault::root(&cluster);
     let data = "secret/data/app/api";

@@ -45,7 +45,7 @@ async fn data(vault: &Vault, path: &str) -> Value {
 }
 
 #[tokio::test]
-async fn who_logs_in_is_one_person_with_all_that_this_allows() {
+async fn a_user_is_one_entity_with_its_own_and_its_groups_policies() {
     let cluster = TestCluster::builder().nodes(3).start().await;
     let root = Vault::root(&cluster);
     let accessor = people(&root, &["ada", "eve"]).await;
@@ -255,7 +255,7 @@ async fn logins_set_the_members_of_an_external_group() {
 /// `make test TEST="--test product vault::identity::ten_thousand -- --ignored --nocapture"`
 #[tokio::test]
 #[ignore = "half a minute: ten thousand people"]
-async fn ten_thousand_others_hold_up_neither_logins_nor_whoever_looks_at_groups() {
+async fn ten_thousand_entities_slow_down_neither_logins_nor_group_reads() {
     const AT_ONCE: usize = 96;
     let cluster = TestCluster::builder().nodes(3).start().await;
     let root = Vault::root(&cluster);

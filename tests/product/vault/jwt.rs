@@ -202,7 +202,7 @@ async fn the_create_capability_does_not_change_a_role() {
 }
 
 #[tokio::test]
-async fn a_provider_that_hangs_or_lies_hurts_nobody_else() {
+async fn a_hanging_or_faulty_provider_does_not_affect_other_requests() {
     let cluster = TestCluster::builder().nodes(3).start().await;
     let root = Vault::root(&cluster);
     root.put("app", json!({"a": "b"})).await;
@@ -365,7 +365,7 @@ impl Issuer {
 }
 
 #[tokio::test]
-async fn a_login_at_an_issuer_is_finished_once_at_any_node() {
+async fn an_oidc_login_completes_once_at_any_node() {
     let cluster = TestCluster::builder().nodes(3).start().await;
     let root = Vault::root(&cluster);
     let issuer = Issuer::start().await;

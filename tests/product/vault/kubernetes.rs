@@ -58,7 +58,7 @@ fn api(question: &Question, deleted: &Mutex<Vec<String>>) -> Reply {
 }
 
 #[tokio::test]
-async fn service_accounts_log_in_as_their_cluster_confirms_them() {
+async fn service_accounts_log_in_after_a_token_review() {
     let cluster = TestCluster::builder().nodes(3).start().await;
     let root = Vault::root(&cluster);
     let deleted = Arc::new(Mutex::new(Vec::new()));

@@ -17,7 +17,7 @@ async fn start(nodes: usize) -> (TestCluster, Vault) {
 }
 
 #[tokio::test]
-async fn a_store_without_versions_gets_them() {
+async fn a_version_1_mount_is_upgraded_to_version_2() {
     let (mut cluster, vault) = start(3).await;
     lists(&vault, "team/kv").await;
     rights(&vault).await;

@@ -2,22 +2,22 @@
 //! requests.
 
 mod approle;
-mod beside_others;
 mod certificates;
 mod clients;
 mod command;
 mod identity;
 mod jwt;
-mod keeping;
 mod kubernetes;
 mod kv;
 mod leases;
 mod mounts;
 mod namespaces;
-mod operating;
+mod operator_routes;
+mod other_apis;
 mod pgp_holder;
 mod policies;
 mod requests;
+mod retention;
 mod seal;
 mod token_roles;
 mod tokens;

@@ -18,7 +18,7 @@ async fn within(vault: &Vault, namespace: &str, method: &str, path: &str, body: 
 }
 
 #[tokio::test]
-async fn what_is_mounted_at_one_node_is_there_at_the_next() {
+async fn a_mount_change_is_immediately_visible_at_every_node() {
     let cluster = TestCluster::builder().nodes(3).start().await;
     let root = Vault::root(&cluster);
     let (one, two, three) = (root.at(0), root.at(1), root.at(2));
@@ -260,7 +260,7 @@ async fn a_namespace_has_mounts_and_secrets_of_its_own() {
 }
 
 #[tokio::test]
-async fn whoever_logged_in_where_nothing_is_any_more_is_logged_out() {
+async fn removing_an_auth_mount_or_namespace_revokes_its_tokens() {
     let cluster = TestCluster::builder().nodes(3).start().await;
     let root = Vault::root(&cluster);
     let (one, two, three) = (root.at(0), root.at(1), root.at(2));

@@ -19,10 +19,10 @@ pub struct PgpHolder {
     /// The public key, in base64 with line breaks as tools export it.
     pub exported: String,
     pub fingerprint: String,
-    private: Private,
+    private: PrivateKey,
 }
 
-enum Private {
+enum PrivateKey {
     Here(Box<SignedSecretKey>),
     /// GnuPG's home directory, which has the private key.
     GnuPg(TempDir),
@@ -47,7 +47,7 @@ impl PgpHolder {
         Self {
             exported: in_lines(&key.to_public_key().to_bytes().expect("bytes")),
             fingerprint: key.fingerprint().to_string(),
-            private: Private::Here(Box::new(key)),
+            private: PrivateKey::Here(Box::new(key)),
         }
     }
 
@@ -63,7 +63,7 @@ impl PgpHolder {
         Some(Self {
             exported: in_lines(&gpg(&home, &["--export"]).stdout),
             fingerprint: fingerprint.expect("a fingerprint").to_lowercase(),
-            private: Private::GnuPg(home),
+            private: PrivateKey::GnuPg(home),
         })
     }
 
@@ -71,7 +71,7 @@ impl PgpHolder {
     pub fn read(&self, encrypted: &str) -> String {
         let encrypted = STANDARD.decode(encrypted).expect("base64");
         let text = match &self.private {
-            Private::Here(key) => {
+            PrivateKey::Here(key) => {
                 let message = Message::from_bytes(&encrypted[..]).expect("a message");
                 let message = message.decrypt(&Password::empty(), key);
                 message
@@ -79,7 +79,7 @@ impl PgpHolder {
                     .as_data_vec()
                     .expect("its text")
             }
-            Private::GnuPg(home) => {
+            PrivateKey::GnuPg(home) => {
                 let file = home.path().join("message");
                 fs::write(&file, encrypted).expect("a file");
                 gpg(home, &["--decrypt", file.to_str().expect("a path in UTF-8")]).stdout
@@ -91,7 +91,7 @@ impl PgpHolder {
 
 impl Drop for PgpHolder {
     fn drop(&mut self) {
-        if let Private::GnuPg(home) = &self.private {
+        if let PrivateKey::GnuPg(home) = &self.private {
             // Stop gpg-agent, which would otherwise keep running.
             let stopping = Command::new("gpgconf")
                 .args(["--kill", "all"])

@@ -89,7 +89,7 @@ async fn assert_changes_nothing(scenario: impl AsyncFnOnce(&TestCluster, &Vault)
 }
 
 #[tokio::test]
-async fn who_cannot_be_served_now_is_told_when_to_come_again() {
+async fn temporary_errors_have_retry_after() {
     let mut cluster = TestCluster::builder()
         .nodes(3)
         .setting("limits.requests_per_s_per_principal", "20")
@@ -119,7 +119,7 @@ async fn who_cannot_be_served_now_is_told_when_to_come_again() {
 }
 
 #[tokio::test]
-async fn bodies_may_be_as_large_as_vault_takes_them() {
+async fn the_body_size_limit_matches_vault() {
     const MOST_BYTES: usize = 32 << 20;
     let cluster = TestCluster::builder()
         .nodes(1)

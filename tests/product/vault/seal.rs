@@ -15,7 +15,7 @@ use conclave_testkit::{
 use serde_json::{Value, json};
 
 #[tokio::test]
-async fn people_open_nodes_with_shares_and_replace_them() {
+async fn a_shamir_seal_is_initialized_unsealed_and_rekeyed() {
     let cluster = TestCluster::builder()
         .nodes(3)
         .sealed_by_shares()
@@ -25,21 +25,21 @@ async fn people_open_nodes_with_shares_and_replace_them() {
         .launch();
     // No token exists yet.
     let stranger = Vault::holding(&cluster, "");
-    nothing_is_there(&cluster, &stranger).await;
+    assert_uninitialized(&cluster, &stranger).await;
     let (keys, root) = initialised_once(&cluster, &stranger).await;
     let root = stranger.with(&root);
-    a_node_opens_with_three_shares(&stranger.at(0), &keys).await;
+    a_node_unseals_with_three_keys(&stranger.at(0), &keys).await;
     for node in [1, 2] {
         open(&stranger.at(node), &keys[2..]).await;
     }
     cluster.wait_until_serving().await;
     root.put("app", json!({"a": "b"})).await;
 
-    whoever_guesses_keeps_nobody_out(&root.at(0), &keys).await;
-    closing_wants_sudo_and_concerns_one_node(&cluster, &root, &keys).await;
-    a_root_token_for_enough_shares(&root.at(1), &keys).await;
+    guessing_does_not_block_valid_unseal_keys(&root.at(0), &keys).await;
+    sealing_requires_sudo_and_affects_one_node(&cluster, &root, &keys).await;
+    generate_root_with_unseal_keys(&root.at(1), &keys).await;
     let keys = replaced(&root.at(1), &keys).await;
-    let keys = replaced_once_they_came_back(&root.at(2), &keys).await;
+    let keys = rekey_with_verification(&root.at(2), &keys).await;
     data_keys(&root).await;
 
     // A change made through one node applies to all.
@@ -49,7 +49,7 @@ async fn people_open_nodes_with_shares_and_replace_them() {
 }
 
 /// Checks that every node reports that it is uninitialized, and rejects invalid requests.
-async fn nothing_is_there(cluster: &TestCluster, stranger: &Vault) {
+async fn assert_uninitialized(cluster: &TestCluster, stranger: &Vault) {
     for node in 0..cluster.len() {
         let node = stranger.at(node);
         eventually("the node listens", PATIENCE, async || {
@@ -179,7 +179,7 @@ fn read_by(people: &[PgpHolder], made: &Value) -> Vec<String> {
     each.map(|(holder, encrypted)| holder.read(encrypted)).collect()
 }
 
-async fn a_node_opens_with_three_shares(node: &Vault, keys: &[String]) {
+async fn a_node_unseals_with_three_keys(node: &Vault, keys: &[String]) {
     let progress = async |body: Value| {
         let status = ask(node, "sys/unseal", body).await.expect(200).json();
         let nonce = status["nonce"].as_str().expect("a text").to_owned();
@@ -218,7 +218,7 @@ async fn a_node_opens_with_three_shares(node: &Vault, keys: &[String]) {
 }
 
 /// Wrong unseal keys are rate-limited, but a correct one from the same address is still accepted.
-async fn whoever_guesses_keeps_nobody_out(root: &Vault, keys: &[String]) {
+async fn guessing_does_not_block_valid_unseal_keys(root: &Vault, keys: &[String]) {
     root.post("sys/seal", json!({})).await.expect(204);
     let guess = json!({"key": "07".repeat(33)});
     eventually("the guesser is told to wait", PATIENCE, async || {
@@ -232,7 +232,7 @@ async fn whoever_guesses_keeps_nobody_out(root: &Vault, keys: &[String]) {
     open(root, keys).await;
 }
 
-async fn closing_wants_sudo_and_concerns_one_node(cluster: &TestCluster, root: &Vault, keys: &[String]) {
+async fn sealing_requires_sudo_and_affects_one_node(cluster: &TestCluster, root: &Vault, keys: &[String]) {
     root.policy("closes", r#"path "sys/seal" { capabilities = ["update"] }"#)
         .await;
     let (without_sudo, _) = root.create(json!({"policies": ["closes"]})).await;
@@ -255,7 +255,7 @@ async fn closing_wants_sudo_and_concerns_one_node(cluster: &TestCluster, root: &
     assert_eq!(root.at(closed).fields("app").await.0, json!({"a": "b"}));
 }
 
-async fn a_root_token_for_enough_shares(root: &Vault, keys: &[String]) {
+async fn generate_root_with_unseal_keys(root: &Vault, keys: &[String]) {
     let status = read(root, "sys/generate-root/attempt").await;
     assert_eq!(
         (&status["started"], &status["required"], &status["otp_length"]),
@@ -427,7 +427,7 @@ async fn replaced(root: &Vault, keys: &[String]) -> Vec<String> {
 
 /// Rekeys through OpenBao's newer paths, for five PGP keys and with verification. The new keys take effect
 /// only once verified.
-async fn replaced_once_they_came_back(root: &Vault, keys: &[String]) -> Vec<String> {
+async fn rekey_with_verification(root: &Vault, keys: &[String]) -> Vec<String> {
     let people = ["ann", "ben", "cem", "dag", "eve"].map(PgpHolder::new);
     let fingerprints = json!(people.each_ref().map(|holder| &holder.fingerprint));
     let wanted = json!({
@@ -508,7 +508,7 @@ async fn data_keys(root: &Vault) {
 }
 
 #[tokio::test]
-async fn a_cluster_with_a_key_file_says_so() {
+async fn a_cluster_with_a_key_file_reports_its_seal_type() {
     let cluster = TestCluster::builder().nodes(1).start().await;
     let root = Vault::root(&cluster);
     let status = read(&root, "sys/seal-status").await;

@@ -4,7 +4,7 @@ use conclave_testkit::{TestCluster, setec::send, vault::Vault};
 use serde_json::json;
 
 #[tokio::test]
-async fn a_role_says_what_its_tokens_are() {
+async fn a_role_sets_the_properties_of_its_tokens() {
     let cluster = TestCluster::builder().nodes(1).start().await;
     let root = Vault::root(&cluster);
     root.policy(
@@ -77,7 +77,7 @@ async fn a_role_says_what_its_tokens_are() {
 }
 
 #[tokio::test]
-async fn a_token_works_only_from_where_it_is_bound_to() {
+async fn a_bound_token_works_only_from_its_cidrs() {
     let cluster = TestCluster::builder().nodes(1).start().await;
     let root = Vault::root(&cluster);
     for (role, networks) in [("near", "127.0.0.0/8"), ("far", "10.0.0.0/8")] {

@@ -20,7 +20,7 @@ const APP: &str = r#"
 "#;
 
 #[tokio::test]
-async fn a_token_does_what_its_policies_say_until_it_is_revoked() {
+async fn a_token_has_its_policies_until_it_is_revoked() {
     let mut cluster = TestCluster::builder().nodes(3).start().await;
     let root = Vault::root(&cluster);
     root.policy("app", APP).await;
@@ -116,7 +116,7 @@ async fn a_token_does_what_its_policies_say_until_it_is_revoked() {
 }
 
 #[tokio::test]
-async fn whoever_reads_all_the_time_is_stopped_at_every_node() {
+async fn revocation_stops_concurrent_readers_at_every_node() {
     const READERS: usize = 9;
     let cluster = TestCluster::builder().nodes(3).start().await;
     let root = Vault::root(&cluster);
@@ -165,7 +165,7 @@ async fn whoever_reads_all_the_time_is_stopped_at_every_node() {
 }
 
 #[tokio::test]
-async fn a_production_cluster_gets_its_first_token_from_whoever_may_operate_it() {
+async fn an_administrator_creates_the_first_token_of_a_production_cluster() {
     let cluster = TestCluster::builder()
         .nodes(1)
         .production()
@@ -199,7 +199,7 @@ async fn a_production_cluster_gets_its_first_token_from_whoever_may_operate_it()
 }
 
 #[tokio::test]
-async fn what_hangs_on_a_token_dies_with_it() {
+async fn revoking_a_token_revokes_its_children() {
     let cluster = TestCluster::builder().nodes(3).start().await;
     let root = Vault::root(&cluster);
     let maker = r#"
@@ -242,7 +242,7 @@ async fn what_hangs_on_a_token_dies_with_it() {
 }
 
 #[tokio::test]
-async fn of_a_hundred_who_race_for_its_uses_so_many_win() {
+async fn num_uses_is_exact_under_concurrent_requests() {
     let cluster = TestCluster::builder().nodes(3).start().await;
     let root = Vault::root(&cluster);
     root.policy("app", APP).await;
@@ -348,7 +348,7 @@ async fn tokens_are_shown_and_renewed_as_openbao_does_it() {
 }
 
 #[tokio::test]
-async fn wrong_requests_about_tokens_are_told_what_is_wrong() {
+async fn invalid_token_requests_are_rejected_with_the_reason() {
     let cluster = TestCluster::builder().nodes(1).start().await;
     let root = Vault::root(&cluster);
     root.policy("app", APP).await;
@@ -438,7 +438,7 @@ async fn wrong_requests_about_tokens_are_told_what_is_wrong() {
 /// `make test TEST="--test product vault::tokens::a_hundred_thousand -- --ignored --nocapture"`
 #[tokio::test]
 #[ignore = "a minute or more: a hundred thousand tokens"]
-async fn a_hundred_thousand_that_hang_on_one_are_revoked_within_ten_milliseconds() {
+async fn a_hundred_thousand_child_tokens_are_revoked_within_ten_milliseconds() {
     const AT_ONCE: usize = 96;
     let cluster = TestCluster::builder().nodes(3).start().await;
     let (top, _) = Vault::root(&cluster).create(json!({"ttl": "1h"})).await;

@@ -27,7 +27,7 @@ fn token(answer: &Answer) -> String {
 }
 
 #[tokio::test]
-async fn people_log_in_by_their_passwords() {
+async fn users_log_in_with_passwords() {
     let cluster = TestCluster::builder().nodes(3).start().await;
     let root = Vault::root(&cluster);
     root.post("sys/auth/userpass", json!({"type": "userpass"}))
@@ -142,7 +142,7 @@ async fn invalid_user_requests_are_rejected() {
 }
 
 #[tokio::test]
-async fn whoever_fails_too_often_is_kept_out() {
+async fn repeated_failures_lock_a_user_out() {
     let cluster = TestCluster::builder().nodes(3).start().await;
     let root = Vault::root(&cluster);
     root.post("sys/auth/userpass", json!({"type": "userpass"}))

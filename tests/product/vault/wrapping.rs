@@ -29,7 +29,7 @@ fn text(value: &Value) -> &str {
 }
 
 #[tokio::test]
-async fn an_answer_is_handed_over_once() {
+async fn a_wrapped_response_is_unwrapped_once() {
     let mut cluster = TestCluster::builder().nodes(3).start().await;
     let root = Vault::root(&cluster);
     root.put("app/db", json!({"password": "geheim-4711"})).await;
@@ -153,7 +153,7 @@ async fn unwrap_at(anybody: &Vault, node: usize, token: &str) -> Answer {
 }
 
 #[tokio::test]
-async fn what_programs_log_in_with_is_handed_over_wrapped() {
+async fn secret_ids_and_logins_can_be_wrapped() {
     let cluster = TestCluster::builder().nodes(1).start().await;
     let root = Vault::root(&cluster);
     let role = "auth/approle/role/app";
@@ -204,7 +204,7 @@ async fn what_programs_log_in_with_is_handed_over_wrapped() {
 }
 
 #[tokio::test]
-async fn wrapping_has_its_rules() {
+async fn wrapping_limits_and_exceptions_apply() {
     let cluster = TestCluster::builder().nodes(1).start().await;
     let root = Vault::root(&cluster);
     root.put("a", json!({"b": "c"})).await;
@@ -279,7 +279,7 @@ async fn wrapping_has_its_rules() {
 }
 
 #[tokio::test]
-async fn a_cubbyhole_is_its_tokens_alone() {
+async fn a_cubbyhole_is_private_to_its_token() {
     let cluster = TestCluster::builder().nodes(3).start().await;
     let root = Vault::root(&cluster);
     let (one, _) = root.create(json!({})).await;

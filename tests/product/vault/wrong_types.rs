@@ -20,7 +20,7 @@ const MOUNTS: [(&str, &str); 6] = [
 ];
 
 #[tokio::test]
-async fn wrong_types_are_refused_in_every_field_and_change_nothing() {
+async fn wrong_types_are_rejected_in_every_field_and_change_nothing() {
     let cluster = TestCluster::builder()
         .nodes(1)
         // Hundreds of logins fail on purpose.

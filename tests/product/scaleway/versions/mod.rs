@@ -1,8 +1,9 @@
 //! Secret versions in the Scaleway API, and how the other APIs see them.
 
-mod ends;
-mod wrong;
+mod bad_input;
+mod ephemeral;
 
+use bad_input::{assert_names, wrong_requests};
 use base64::{Engine, engine::general_purpose::STANDARD};
 use conclave_testkit::{
     TestCluster,
@@ -12,7 +13,6 @@ use conclave_testkit::{
 };
 use futures::future::join_all;
 use serde_json::{Value, json};
-use wrong::{assert_names, wrong_requests};
 
 #[tokio::test]
 async fn invalid_requests_are_rejected() {

@@ -121,7 +121,7 @@ struct Namespace {
 }
 
 #[tokio::test]
-async fn existing_parsers_go_on_with_what_is_recorded() {
+async fn the_vault_audit_format_parses_with_openbao_structures() {
     let cluster = TestCluster::builder().nodes(1).start().await;
     let root = Vault::root(&cluster);
     root.put("app", json!({"password": "hunter2"})).await;

@@ -18,7 +18,7 @@ const POLICY: &str = r#"
     rule "charset" { charset = "-" min-chars = 5 }"#;
 
 #[tokio::test]
-async fn random_bytes_hashes_and_passwords_are_made_as_openbao_makes_them() {
+async fn random_bytes_hashes_and_passwords_match_openbao() {
     let cluster = TestCluster::builder().nodes(1).start().await;
     let root = Vault::root(&cluster);
     let data = |answer: Answer| answer.expect(200).json()["data"].clone();
@@ -105,7 +105,7 @@ async fn random_bytes_hashes_and_passwords_are_made_as_openbao_makes_them() {
 }
 
 #[tokio::test]
-async fn there_is_one_audit_device_which_stays() {
+async fn the_only_audit_device_cannot_be_disabled() {
     let cluster = TestCluster::builder().nodes(1).start().await;
     let root = Vault::root(&cluster);
     let devices = root.get("sys/audit").await.expect(200).json();

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 const QUOTAS: &str = "sys/quotas/rate-limit";
 
 #[tokio::test]
-async fn whoever_is_over_a_quota_is_refused_at_each_node() {
+async fn each_node_rejects_requests_over_a_quota() {
     let cluster = TestCluster::builder().nodes(3).start().await;
     let root = Vault::root(&cluster);
     root.put("app/a", json!({"a": "b"})).await;

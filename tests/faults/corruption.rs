@@ -15,7 +15,7 @@ use std::{
 const SNAPSHOT_LOG_BYTES: &str = "1048576";
 
 #[tokio::test]
-async fn damaged_files_are_refused_or_detected_by_name() {
+async fn corrupt_files_are_detected_and_named() {
     let mut cluster = with_snapshots().await;
     let load = Load::start(&cluster, 4);
     load.wait_for_more(100).await;
@@ -108,7 +108,7 @@ async fn damaged_files_are_refused_or_detected_by_name() {
 }
 
 #[tokio::test]
-async fn a_damaged_snapshot_is_never_used() {
+async fn a_corrupt_snapshot_is_never_used() {
     let mut cluster = with_snapshots().await;
     let leader = cluster.leader().await;
 
@@ -230,7 +230,7 @@ async fn one_changed_byte_in_a_cold_row_is_found_by_verify() {
 
 /// Every node reads the keyring at startup, and could never unseal without it.
 #[tokio::test]
-async fn a_node_halts_whose_keyring_is_damaged() {
+async fn a_node_with_a_corrupt_keyring_halts() {
     let mut cluster = with_snapshots().await;
     let node = (cluster.leader().await + 1) % 3;
     cluster.kill(node).await;

@@ -4,7 +4,7 @@ use conclave_testkit::{PATIENCE, TestCluster, eventually, setec::Setec, vault::V
 use serde_json::{Value, json};
 
 #[tokio::test]
-async fn versions_are_kept_as_their_users_want() {
+async fn max_versions_limits_the_retained_versions() {
     let cluster = TestCluster::builder().nodes(1).start().await;
     let vault = Vault::root(&cluster);
     let kept = async |name: &str| {
@@ -55,7 +55,7 @@ async fn versions_are_kept_as_their_users_want() {
 }
 
 #[tokio::test]
-async fn a_lifetime_hides_a_version_until_it_is_undeleted() {
+async fn delete_version_after_hides_a_version_until_it_is_undeleted() {
     let cluster = TestCluster::builder().nodes(1).start().await;
     let vault = Vault::root(&cluster);
     vault

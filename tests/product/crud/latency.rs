@@ -17,7 +17,7 @@ const ROUNDS: usize = 5;
 
 #[tokio::test]
 #[ignore = "it measures, which takes a machine that does nothing else"]
-async fn a_read_costs_little_more_than_setecs() {
+async fn a_crud_read_is_not_much_slower_than_a_setec_read() {
     let provider = Provider::start().await;
     let point = StandIn::start(|_| async { Reply::of(json!({ "decision": true })) }).await;
     for decision_point in [None, Some(&point.url)] {

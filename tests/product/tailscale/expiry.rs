@@ -18,7 +18,7 @@ const DAY_S: u64 = 24 * HOUR_S;
 const KEYS_MAX: usize = 8;
 
 #[tokio::test]
-async fn keys_end_by_themselves_and_make_room() {
+async fn keys_expire_and_free_their_slots() {
     let mut cluster = TestCluster::builder()
         .nodes(1)
         .production()
@@ -29,7 +29,7 @@ async fn keys_end_by_themselves_and_make_room() {
         .await;
     cluster.client().put("app/a", b"value").await.expect("a put");
     let tailnet = Tailnet::full(&cluster).await;
-    approval::is_given_and_taken_back(&cluster, &tailnet).await;
+    approval::approval_is_granted_and_withdrawn(&cluster, &tailnet).await;
     let used = a_used_key_is_shown_as_invalid(&tailnet).await;
     let deleted = made(&tailnet).await;
     tailnet.delete(&path(&deleted)).await.expect(200);
@@ -46,10 +46,10 @@ async fn keys_end_by_themselves_and_make_room() {
     let client = client(&tailnet, json!(["all:read"]), json!([])).await;
     let token = tailnet.token(&client).await;
     token.get("tailnet/-/keys").await.expect(200);
-    there_are_not_endlessly_many(&cluster, &tailnet, &client).await;
+    check_key_and_token_limits(&cluster, &tailnet, &client).await;
 
     // Everything except the first key and the OAuth client has a TTL of one hour.
-    go_on_after(&mut cluster, HOUR_S).await;
+    restart_after(&mut cluster, HOUR_S).await;
     for holder in [&caller, &token] {
         refused(&holder.get("tailnet/-/keys").await, 401, "");
     }
@@ -81,7 +81,7 @@ async fn keys_end_by_themselves_and_make_room() {
         "{shown}"
     );
 
-    go_on_after(&mut cluster, 31 * DAY_S).await;
+    restart_after(&mut cluster, 31 * DAY_S).await;
     for gone in [&path(&brief), &path(&deleted), &own_path(&caller)] {
         refused(&tailnet.get(gone).await, 404, "");
     }
@@ -94,7 +94,7 @@ async fn keys_end_by_themselves_and_make_room() {
     assert_eq!(cluster.run(&delete).status.code(), Some(3));
 
     // No API key is valid for longer than 90 days.
-    go_on_after(&mut cluster, 90 * DAY_S).await;
+    restart_after(&mut cluster, 90 * DAY_S).await;
     refused(&tailnet.get("tailnet/-/keys").await, 401, "");
     let next = tailnet.beside(&cluster, &["--scope", "all"]).await;
     let shown = next.get(&own_path(&tailnet)).await.expect(200).json();
@@ -120,7 +120,7 @@ async fn a_used_key_is_shown_as_invalid(tailnet: &Tailnet) -> Value {
 }
 
 /// Checks the limits on the number of keys and on the tokens of one client.
-async fn there_are_not_endlessly_many(cluster: &TestCluster, tailnet: &Tailnet, client: &Value) {
+async fn check_key_and_token_limits(cluster: &TestCluster, tailnet: &Tailnet, client: &Value) {
     let living = listed(&tailnet.get("tailnet/-/keys?all=true").await).len();
     for _ in living..KEYS_MAX {
         made(tailnet).await;
@@ -162,7 +162,7 @@ async fn value(holder: &Tailnet) -> u16 {
 }
 
 /// Restarts the node with its clock `seconds` plus half an hour ahead.
-async fn go_on_after(cluster: &mut TestCluster, seconds: u64) {
+async fn restart_after(cluster: &mut TestCluster, seconds: u64) {
     let offset_ms = (seconds + HOUR_S / 2) * 1_000;
     cluster.stop(0).await;
     cluster.set_environment(0, "CONCLAVE_TEST_WALL_CLOCK_OFFSET_MS", offset_ms.to_string());

@@ -11,12 +11,12 @@ use std::{fs, time::Duration};
 /// setec's client uses one address and does not retry, so the first response must succeed. A new cluster has
 /// not flushed its database yet, so a killed node has the keyring only in its Raft log.
 #[tokio::test]
-async fn after_a_crash_the_first_answer_of_a_young_cluster_is_the_value() {
+async fn the_first_read_after_a_crash_of_a_new_cluster_succeeds() {
     let mut cluster = with_a_secret().await;
     let one = (cluster.leader().await + 1) % 3;
     cluster.kill(one).await;
     cluster.spawn(one);
-    answers_at_once(&cluster, one).await;
+    assert_serves_immediately(&cluster, one).await;
 
     for node in 0..3 {
         cluster.signal(node, Signal::KILL);
@@ -28,16 +28,16 @@ async fn after_a_crash_the_first_answer_of_a_young_cluster_is_the_value() {
         cluster.spawn(node);
     }
     tokio::join!(
-        answers_at_once(&cluster, 0),
-        answers_at_once(&cluster, 1),
-        answers_at_once(&cluster, 2)
+        assert_serves_immediately(&cluster, 0),
+        assert_serves_immediately(&cluster, 1),
+        assert_serves_immediately(&cluster, 2)
     );
 }
 
 /// The node's stored keyring still needs the old key, but it must catch up before it concludes that its key
 /// is wrong.
 #[tokio::test]
-async fn a_node_that_was_down_while_the_seal_key_was_replaced_is_not_sealed_for_it() {
+async fn a_node_that_missed_a_seal_key_change_unseals_with_the_new_key() {
     let mut cluster = with_a_secret().await;
     let down = (cluster.leader().await + 1) % 3;
     cluster.stop(down).await;
@@ -50,7 +50,7 @@ async fn a_node_that_was_down_while_the_seal_key_was_replaced_is_not_sealed_for_
     other.seal_rekey(&rekey).await.expect("rekeyed");
     cluster.set_environment(down, "CONCLAVE_SEAL__KEY_FILE", &new_key);
     cluster.spawn(down);
-    answers_at_once(&cluster, down).await;
+    assert_serves_immediately(&cluster, down).await;
 }
 
 /// Starts three nodes with a secret. The request timeout is long, because requests may wait for an election
@@ -66,7 +66,7 @@ async fn with_a_secret() -> TestCluster {
 }
 
 /// Checks that every method works as soon as the node accepts connections.
-async fn answers_at_once(cluster: &TestCluster, node: usize) {
+async fn assert_serves_immediately(cluster: &TestCluster, node: usize) {
     let http = cluster.http(Some(&cluster.administrator()));
     let get = json!({"Name": "app/password"});
     let first = eventually("the node listens", PATIENCE, async || {
@@ -88,7 +88,7 @@ async fn answers_at_once(cluster: &TestCluster, node: usize) {
 
 /// Only the first of three nodes runs, first with its seal key and then without.
 #[tokio::test]
-async fn a_first_node_misses_the_others_and_not_its_key() {
+async fn a_lone_first_node_reports_missing_peers_and_not_a_missing_key() {
     let mut cluster = TestCluster::builder().nodes(3).start_only(&[0]).launch();
     let misses_others = |status: &Status| {
         let waits_for = status.waits_for.as_deref().unwrap_or_default();

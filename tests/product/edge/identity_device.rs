@@ -17,7 +17,7 @@ use std::{fs, time::Duration};
 const SECRET: &str = "ci/token";
 
 /// An enrolled device with connections to every node.
-struct Joined {
+struct EnrolledDevice {
     id: String,
     identity: Identity,
     http: Setec,
@@ -178,12 +178,12 @@ async fn a_sealed_or_isolated_node_reports_an_outage_to_a_device() {
     }
 }
 
-async fn join(cluster: &TestCluster, tailnet: &Tailnet, name: &str, tag: &str) -> Joined {
+async fn join(cluster: &TestCluster, tailnet: &Tailnet, name: &str, tag: &str) -> EnrolledDevice {
     let key = tailnet.auth_key(json!({ "tags": [tag] })).await;
     let machine = Machine::new(name);
     let joined = tailnet.join(secret(&key), &machine).await.expect(200);
     let identity = machine.identity(cluster, &joined);
-    Joined {
+    EnrolledDevice {
         id: joined.json()["device"].as_str().expect("an id").to_owned(),
         http: Setec::new(cluster, Some(&identity)),
         identity,
@@ -194,7 +194,7 @@ async fn get(http: &Setec) -> Answer {
     http.json("get", json!({ "Name": SECRET })).await
 }
 
-impl Joined {
+impl EnrolledDevice {
     /// Requests the secret from a node, reusing an open connection if there is one.
     async fn at(&self, node: usize) -> Answer {
         get(&self.http.at(node)).await

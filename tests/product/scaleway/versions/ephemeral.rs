@@ -103,11 +103,11 @@ async fn a_version_expires_after_its_time_to_live() {
     let scaleway = &Scaleway::full(&cluster).await;
 
     for (action, status) in [("disable", "disabled"), ("delete", "scheduled_for_deletion")] {
-        ends_in_time(scaleway, action, status).await;
+        assert_expires(scaleway, action, status).await;
     }
 }
 
-async fn ends_in_time(scaleway: &Scaleway, action: &str, status: &str) {
+async fn assert_expires(scaleway: &Scaleway, action: &str, status: &str) {
     let policy = json!({ "time_to_live": "1s", "action": action });
     let secret = scaleway
         .create(action, json!({ "ephemeral_policy": policy, "path": "/brief" }))
@@ -170,7 +170,7 @@ async fn a_version_can_have_its_own_expiry() {
 /// The leader is killed during the race. No version is returned twice, and a version that was not returned is
 /// still readable.
 #[tokio::test]
-async fn one_gets_what_can_be_accessed_once_also_while_the_leader_dies() {
+async fn a_single_access_version_is_returned_once_during_a_failover() {
     const SECRETS: usize = 8;
     let mut cluster = TestCluster::builder().nodes(3).start().await;
     let scaleway = Scaleway::full(&cluster).await;

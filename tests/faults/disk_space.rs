@@ -18,8 +18,8 @@ const PLENTY: u64 = 10 << 30;
 const BELOW_RESERVE: u64 = 56 << 20;
 
 #[tokio::test]
-async fn a_disk_down_to_its_reserve() {
-    let figures = Figures::new();
+async fn low_disk_space_is_handled_and_recovered_from() {
+    let figures = FreeSpace::new();
     let mut builder = TestCluster::builder().nodes(3);
     for node in 0..3 {
         builder = builder.environment_of(node, FIGURE_FILE_VARIABLE, figures.file(node));
@@ -122,12 +122,12 @@ async fn a_disk_down_to_its_reserve() {
         Some(ClientError::NotFound(_))
     ));
     cluster.assert_digests_agree().await;
-    emptied_although_an_entry_waits(&mut cluster, &figures).await;
+    space_is_freed_despite_an_uncommitted_entry(&mut cluster, &figures).await;
 }
 
 /// A put reaches only the leader's log, and then all disks fill up. Deletions must not be stuck behind that
 /// entry, which the followers would reject.
-async fn emptied_although_an_entry_waits(cluster: &mut TestCluster, figures: &Figures) {
+async fn space_is_freed_despite_an_uncommitted_entry(cluster: &mut TestCluster, figures: &FreeSpace) {
     let client = cluster.client();
     client.put("app/goes", b"soon").await.expect("there is space");
     let leader = cluster.leader().await;
@@ -166,9 +166,9 @@ async fn emptied_although_an_entry_waits(cluster: &mut TestCluster, figures: &Fi
 }
 
 /// One file per node, from which it reads its free bytes.
-struct Figures(tempfile::TempDir);
+struct FreeSpace(tempfile::TempDir);
 
-impl Figures {
+impl FreeSpace {
     fn new() -> Self {
         let figures = Self(tempfile::tempdir().expect("a temporary folder"));
         (0..3).for_each(|node| figures.set(node, PLENTY));

@@ -31,7 +31,7 @@ const PATHS: [(&str, &str, bool); 21] = [
 const PAGE: &str = "https://pages.example";
 
 #[tokio::test]
-async fn a_cluster_is_operated_by_vaults_paths() {
+async fn the_operator_routes_manage_a_cluster() {
     let mut cluster = TestCluster::builder()
         .nodes(3)
         .setting("api.allowed_origins", &json!([PAGE]).to_string())
@@ -39,11 +39,11 @@ async fn a_cluster_is_operated_by_vaults_paths() {
         .await;
     let root = Vault::root(&cluster);
     root.put("kept", json!({"a": "b"})).await;
-    only_operators_may(&root).await;
+    operator_routes_require_permission(&root).await;
     leadership_moves(&cluster, &root).await;
-    every_node_tells_the_same(&cluster, &root).await;
-    a_node_tells_of_itself(&root).await;
-    pages_may_read(&root).await;
+    every_node_reports_the_same(&cluster, &root).await;
+    a_node_reports_its_own_state(&root).await;
+    cors_allows_configured_origins(&root).await;
     let snapshot = root.get("sys/storage/raft/snapshot").await.expect(200);
     assert_eq!(snapshot.headers["content-type"], "application/gzip");
     a_member_is_removed(&mut cluster, &root).await;
@@ -51,7 +51,7 @@ async fn a_cluster_is_operated_by_vaults_paths() {
     assert_eq!(root.at(0).fields("kept").await.0, json!({"a": "b"}));
 }
 
-async fn only_operators_may(root: &Vault) {
+async fn operator_routes_require_permission(root: &Vault) {
     let everything = |sudo: &str| {
         let can = r#""create", "read", "update", "delete", "list""#;
         format!(r#"path "sys/*" {{ capabilities = [{can}{sudo}] }}"#)
@@ -100,7 +100,7 @@ async fn leadership_moves(cluster: &TestCluster, root: &Vault) {
     assert!(recorded.contains("cluster transfer"), "{recorded}");
 }
 
-async fn every_node_tells_the_same(cluster: &TestCluster, root: &Vault) {
+async fn every_node_reports_the_same(cluster: &TestCluster, root: &Vault) {
     let leader = cluster.leader().await;
     let leads = format!("node-{}", leader + 1);
     for node in 0..cluster.len() {
@@ -150,7 +150,7 @@ async fn members(vault: &Vault) -> Vec<String> {
     servers.iter().map(name).collect()
 }
 
-async fn a_node_tells_of_itself(root: &Vault) {
+async fn a_node_reports_its_own_state(root: &Vault) {
     let machine = root.get("sys/host-info").await.expect(200).json();
     assert_eq!(machine["warnings"], Value::Null, "{machine}");
     let machine = &machine["data"];
@@ -200,7 +200,7 @@ async fn a_node_tells_of_itself(root: &Vault) {
     assert_eq!(count("entities", "entities").await, Some(entities + 1));
 }
 
-async fn pages_may_read(root: &Vault) {
+async fn cors_allows_configured_origins(root: &Vault) {
     let shown = root.get("sys/config/cors").await.expect(200).json();
     assert_eq!(
         (&shown["data"]["enabled"], &shown["allowed_origins"]),

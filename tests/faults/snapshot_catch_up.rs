@@ -5,7 +5,7 @@ use conclave_client::Client;
 use conclave_testkit::{PATIENCE, TestCluster, eventually};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_follower_that_was_sent_a_snapshot_lists_what_was_put_meanwhile() {
+async fn a_follower_lists_new_secrets_after_installing_a_snapshot() {
     let cluster = TestCluster::builder()
         .nodes(3)
         .with_network()
