@@ -1,5 +1,5 @@
-//! Lets a call in: identifies its caller, and takes a slot for it within the caller's limits. To be done before the
-//! body is read: a body may never come.
+//! Admission of a request: authenticates the caller and takes a concurrency slot within the caller's limits.
+//! It runs before the body is read, because the body may never arrive.
 
 pub use super::identified::{NotAdmitted, admit_anybody, admit_as, admit_on_account, resolve_mounts};
 
@@ -11,10 +11,12 @@ use conclave_server::Arrival;
 use conclave_service::operations::{Caller, Dialect, OperationError};
 use conclave_types::grants::PrincipalKind;
 
-/// Admits whoever the connection says it is. `action` is what is asked for.
+/// Admits the caller that the connection identifies, or the bearer of a Tailscale API key. `action` is the
+/// requested action.
 pub async fn admit(edge: &Edge, parts: &Parts, api: Dialect, action: Action) -> Result<Caller, NotAdmitted> {
     let caller = admit_caller(edge, parts, api, action).await?;
-    // A sealed node discloses and changes nothing, unless it only waits for the keyring.
+    // A client certificate is accepted only if this node's revocation list is current. A sealed node is
+    // exempt because it reads and changes nothing, unless it is merely waiting for the keyring.
     let keyring = edge.sealer.keyring();
     if Arrival::of(&parts.extensions).connection.certificate.is_some()
         && keyring.map_or_else(|reason| reason.is_awaited(), |_| true)
@@ -29,8 +31,8 @@ pub async fn admit(edge: &Edge, parts: &Parts, api: Dialect, action: Action) -> 
     resolve_mounts(edge, caller).await
 }
 
-/// As [`admit`], also while this node may not know of revocations: for what is wanted most when no
-/// majority answers, and neither discloses a secret nor changes what is stored.
+/// Like [`admit`], but also succeeds while this node may have missed revocations. For diagnostic routes that
+/// are needed most without a quorum, and that neither return a secret nor change stored data.
 pub async fn admit_though_cut_off(
     edge: &Edge,
     parts: &Parts,
@@ -38,7 +40,8 @@ pub async fn admit_though_cut_off(
     action: Action,
 ) -> Result<Caller, NotAdmitted> {
     let caller = admit_caller(edge, parts, api, action).await?;
-    // What a machine or a key may do lies in the cluster, and such a call may bring about no command that finds out.
+    // The permissions of a device or key are stored in the cluster, and this request may run no command whose
+    // preconditions would check them.
     if !caller.basis.is_empty() {
         let judging = caller.basis.judge_again(By::Records, edge.deadline());
         let is_allowed = judging
@@ -58,7 +61,7 @@ async fn admit_caller(
     action: Action,
 ) -> Result<Caller, NotAdmitted> {
     if let Some(key) = keyed::bearer(&parts.headers).filter(|key| keyed::is_one(key.as_bytes())) {
-        // On the heap: most callers show a certificate.
+        // Boxed, because most callers use a certificate.
         return Box::pin(keyed::admit(edge, parts, key.as_bytes(), api, action)).await;
     }
     let connection = &Arrival::of(&parts.extensions).connection;

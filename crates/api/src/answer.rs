@@ -1,4 +1,4 @@
-//! Responses. Their bytes are wiped once they were sent, for they may hold a value.
+//! The HTTP response type of all APIs. A body is zeroized after it is sent, because it may contain a secret.
 
 use axum::{
     body::Body,
@@ -20,10 +20,10 @@ use zeroize::Zeroizing;
 
 const LOG_TARGET: &str = "conclave::api::answer";
 
-/// Headers that an answer has room for from the start.
+/// The initial capacity of a response's header map.
 const HEADERS: usize = 6;
 
-/// A response before it is one: status, headers, body, and how it is counted.
+/// A response: status, headers, body, and whether metrics count it as an outage.
 pub struct Answer {
     status: StatusCode,
     headers: HeaderMap,
@@ -37,38 +37,40 @@ enum Content {
 }
 
 impl Answer {
-    /// JSON.
+    /// A JSON response.
     pub fn json(status: StatusCode, body: &impl Serialize) -> Self {
         let mut bytes = Zeroizing::new(Vec::with_capacity(256));
         serde_json::to_writer(&mut *bytes, body).expect("our messages always have a JSON form");
         Self::json_bytes(status, bytes)
     }
 
-    /// JSON that was written already, in a buffer that never moved.
+    /// A response with serialized JSON. The buffer must never have reallocated, or a copy escapes
+    /// zeroization.
     pub fn json_bytes(status: StatusCode, body: Zeroizing<Vec<u8>>) -> Self {
         Self::with_type(status, "application/json", Content::Whole(body))
     }
 
-    /// Bytes that are no text.
+    /// A binary response.
     pub fn bytes(body: Vec<u8>) -> Self {
         let content = Content::Whole(Zeroizing::new(body));
         Self::with_type(StatusCode::OK, "application/octet-stream", content)
     }
 
-    /// Short plain text.
+    /// A short plain text response.
     pub fn text(status: StatusCode, message: &str) -> Self {
         let body = Zeroizing::new(format!("{message}\n").into_bytes());
         Self::with_type(status, "text/plain; charset=utf-8", Content::Whole(body))
     }
 
-    /// Server-sent events, for as long as there are any and the peer takes them. They give back their
-    /// request's slot as they begin: what bounds them is the number of streams.
+    /// A stream of server-sent events. It releases the request's concurrency slot when it starts; the limit
+    /// on open streams bounds it instead.
     pub fn events(parts: BoxStream<'static, Bytes>) -> Self {
         Self::with_type(StatusCode::OK, "text/event-stream", Content::Parts(parts))
     }
 
-    /// A file that is made while it is sent, each part by reading the disk; what bounds it, as events, is the number of
-    /// streams, one of which `open` is. What cannot be read breaks it off: it has no end then, which its readers see.
+    /// A file that is read from disk while it is sent. Like an event stream it counts against the limit on
+    /// open streams, through `open`. A read error ends the body early, which readers detect because the file
+    /// lacks its end.
     pub fn file<I>(parts: I, open: OpenStream) -> Self
     where
         I: Iterator<Item = io::Result<Bytes>> + Send + 'static,
@@ -88,7 +90,7 @@ impl Answer {
         Self::with_type(StatusCode::OK, "application/octet-stream", content)
     }
 
-    /// No body.
+    /// A response without a body.
     pub fn empty(status: StatusCode) -> Self {
         Self {
             status,
@@ -98,13 +100,13 @@ impl Answer {
         }
     }
 
-    /// With one more header.
+    /// Sets a header.
     pub fn with_header(mut self, name: HeaderName, value: HeaderValue) -> Self {
         self.headers.insert(name, value);
         self
     }
 
-    /// Tells the caller when to try again.
+    /// Sets `Retry-After`, rounded up to whole seconds.
     pub fn retry_after(mut self, after: Duration) -> Self {
         let seconds = after.as_millis().div_ceil(1000).max(1);
         let value = HeaderValue::from_str(&seconds.to_string()).expect("digits are a header value");
@@ -112,8 +114,8 @@ impl Answer {
         self
     }
 
-    /// Says that the cluster cannot serve now, and when to try again. It is counted as unavailable,
-    /// whatever its status.
+    /// Marks the response as an outage and sets `Retry-After`. Metrics count it as unavailable whatever its
+    /// status.
     pub fn outage(self, retry: Duration) -> Self {
         Self {
             is_outage: true,
@@ -121,12 +123,12 @@ impl Answer {
         }
     }
 
-    /// Its status.
+    /// The HTTP status.
     pub fn status(&self) -> StatusCode {
         self.status
     }
 
-    /// Its body.
+    /// The body. Empty for a stream.
     pub fn body(&self) -> &[u8] {
         match &self.content {
             Content::Whole(bytes) => bytes,
@@ -134,12 +136,12 @@ impl Answer {
         }
     }
 
-    /// Its headers.
+    /// The headers.
     pub fn headers(&self) -> &HeaderMap {
         &self.headers
     }
 
-    /// Whether it says that the cluster cannot serve now.
+    /// Whether the response reports an outage.
     pub fn is_outage(&self) -> bool {
         self.is_outage
     }
@@ -175,7 +177,8 @@ impl IntoResponse for Answer {
     }
 }
 
-/// A body, which lives until its last byte was handed to TLS, or its connection or stream ended.
+/// A body that is zeroized when its last byte has been passed to TLS, or when its connection or stream
+/// closes.
 struct WipedAfterUse(Zeroizing<Vec<u8>>);
 
 impl AsRef<[u8]> for WipedAfterUse {

@@ -1,14 +1,15 @@
-//! A secret's value as JSON carries it: a string in standard base64.
+//! Decodes a secret's value from a JSON string in standard base64.
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use conclave_types::plaintext::Plaintext;
 use zeroize::Zeroizing;
 
-/// Decodes the string, quotes included, without leaving a copy of it behind. `None`: it is no such string.
+/// Decodes a raw JSON string, including its quotes, and zeroizes intermediate copies. `None` if it is not a
+/// base64 string.
 pub fn read(raw: &str) -> Option<Plaintext> {
     let inner = raw.strip_prefix('"')?.strip_suffix('"')?;
     decode(inner).or_else(|| {
-        // Few have escapes: base64 needs none but `\/` and the line breaks that Go ignores.
+        // The rare case with escapes: `\/`, or line breaks, which Go ignores.
         let mut text: Zeroizing<String> = Zeroizing::new(serde_json::from_str(raw).ok()?);
         text.retain(|character| !matches!(character, '\r' | '\n'));
         decode(&text)

@@ -1,4 +1,4 @@
-//! A request's body, as handlers get it: read whole, within the limits, into memory that is wiped.
+//! Reads a request's body completely, within the size and time limits, into memory that is zeroized on drop.
 
 use super::Edge;
 use axum::{
@@ -9,10 +9,10 @@ use conclave_server::{Arrival, BodyError};
 use std::{marker::PhantomData, ops::Deref, sync::Arc};
 use zeroize::Zeroizing;
 
-/// The last argument of a handler, so that whatever stands before it, the caller above all, is known before anything
-/// is read. `Refusal` is how the dialect refuses.
+/// The body extractor. It must be a handler's last argument, so that the caller is authenticated before the
+/// body is read. `Refusal` is the API's error type.
 ///
-/// It is the one way to a body: axum's own extractors, which leave copies and quote what they could not read, find none.
+/// axum's own extractors find an empty body. They would leave copies in memory and quote the input in errors.
 pub struct Body<Refusal> {
     bytes: Zeroizing<Vec<u8>>,
     refusal: PhantomData<fn() -> Refusal>,

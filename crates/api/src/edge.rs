@@ -1,4 +1,4 @@
-//! What dialects work with: the state of their routers.
+//! The router state that the handlers of all APIs share.
 
 use super::{Exposition, Guesses};
 use conclave_cluster::node::Cluster;
@@ -18,84 +18,85 @@ use std::{
 };
 use tokio::{task::spawn_blocking, time::Instant};
 
-/// One node's edge.
+/// One node's services and settings, as handlers use them.
 pub struct Edge {
-    /// What they map to.
+    /// The operations on secrets that every API maps to.
     pub operations: Arc<Operations>,
-    /// What callers present: tokens.
+    /// Tokens, API keys and other expiring credentials.
     pub leases: Arc<Leases>,
-    /// Machines that joined.
+    /// Enrolled devices.
     pub devices: Arc<Devices>,
-    /// What their paths lead to.
+    /// Mounts and namespaces.
     pub mounts: Arc<Mounts>,
-    /// What operators do.
+    /// Operator actions.
     pub operator: Operator,
-    /// Streams of what is recorded.
+    /// Streams of audit entries and changes.
     pub streams: Arc<Streams>,
-    /// The node, to show its status.
+    /// The cluster node, for its status and read barriers.
     pub cluster: Cluster,
-    /// The node's keys.
+    /// The seal and the keyring.
     pub sealer: Arc<Sealer>,
-    /// The files that it finds its seal key in.
+    /// The files that hold the seal key.
     pub key_files: Arc<KeyFiles>,
-    /// Grants of the configuration.
+    /// The grants from the grants file.
     pub grants: Arc<ConfiguredGrants>,
-    /// What else the last reload left as it was.
+    /// The errors of the last reload, except those of the grants file.
     pub not_reloaded: NotReloaded,
-    /// Who calls.
+    /// Authenticates callers.
     pub identifier: Arc<Identifier>,
-    /// Whose certificates are no longer theirs.
+    /// The revoked certificates.
     pub revocations: Arc<Revocations>,
-    /// How many requests are worked on.
+    /// The limit on concurrent requests.
     pub slots: Slots,
-    /// How many keys that are nobody's somebody may present.
+    /// The limit on failed authentication attempts per source address.
     pub guesses: Guesses,
-    /// By what clients know this node and the others.
+    /// The CA certificates with which clients verify the nodes.
     pub api_authorities: ApiAuthorities,
-    /// Pages of these origins may ask it.
+    /// The origins from which browsers may send requests.
     pub allowed_origins: Vec<String>,
-    /// What a scrape gets.
+    /// Renders the Prometheus metrics.
     pub exposition: Exposition,
-    /// Where the projects and regions of Scaleway's API lead.
+    /// The projects and regions of the Scaleway API.
     pub scaleway: Arc<ScalewaySection>,
-    /// Limits of the listener.
+    /// The configured request limits.
     pub limits: LimitsSection,
-    /// What the CRUD secrets API asks of its callers.
+    /// The authentication and authorization settings of the CRUD API.
     pub crud: CrudSettings,
-    /// How callers of Tailscale's API name the cluster.
+    /// The cluster's name in the Tailscale API.
     pub tailnet: String,
-    /// The configured names.
+    /// This node's configured name.
     pub node_name: String,
     pub cluster_name: String,
 }
 
-/// What could not be taken up at the last reload, a sentence each; grants have their own place.
+/// The errors of the last configuration reload, one message each. Errors in the grants file are reported
+/// separately.
 #[derive(Default)]
 pub struct NotReloaded(RwLock<Vec<String>>);
 
 impl NotReloaded {
-    /// For people.
+    /// The error messages.
     pub fn reasons(&self) -> Vec<String> {
         self.0.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// After a reload.
+    /// Replaces the messages after a reload.
     pub fn set(&self, reasons: Vec<String>) {
         *self.0.write().unwrap_or_else(PoisonError::into_inner) = reasons;
     }
 }
 
 impl Edge {
-    /// All metrics in Prometheus's text format. `None`: looking them up panicked.
+    /// All metrics in Prometheus's text format. `None` if rendering panicked.
     pub async fn metrics(self: &Arc<Self>) -> Option<String> {
         let edge = self.clone();
         let render = move || edge.exposition.render(&edge.cluster, &edge.sealer, &edge.streams);
-        // It asks the databases and the file system.
+        // Rendering queries the databases and the file system, which blocks.
         spawn_blocking(in_current_span(render)).await.ok()
     }
 
-    /// When the answer to a request is due whose body has been read: a slow sender does not use up
-    /// the time that the answer has.
+    /// The deadline for an operation that starts now. Call it after reading the body, so that a slow upload
+    /// does not use up the request timeout.
     pub fn deadline(&self) -> Instant {
         Instant::now() + Duration::from_millis(self.limits.request_timeout_ms)
     }

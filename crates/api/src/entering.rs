@@ -1,5 +1,5 @@
-//! What lies around every route: requests that the entrance stops are refused in the dialect's form, each is counted by
-//! its route, and no answer waits to be sent that there is no room for.
+//! The middleware around every route. It turns the server's rejections into the API's error format, counts
+//! requests by route, and bounds the memory of responses that wait to be sent.
 
 use super::{Answer, Edge};
 use axum::{
@@ -20,18 +20,18 @@ use std::{
     time::Duration,
 };
 
-/// How a dialect refuses what never came to a route.
+/// Builds an API's error response for a request that was rejected outside its handler.
 pub type Refuse = fn(StatusCode, &str) -> Answer;
 
-/// The answer was made, and cannot be kept until it is sent.
+/// The error for a response that does not fit into the budget now.
 const NO_ROOM: &str = "too many large answers wait to be sent (limits.large_answer_bytes)";
-/// Trying again would not help.
+/// The error for a response that exceeds the whole budget, so that a retry cannot help.
 const NEVER_ROOM: &str =
     "the answer alone is larger than all that may wait to be sent (limits.large_answer_bytes)";
-/// When to try again where others have to be sent first.
+/// `Retry-After` while other responses use up the budget.
 const NO_ROOM_RETRY: Duration = Duration::from_secs(1);
 
-/// The routes of a dialect whose callers are who their connections say. Each is counted by its path.
+/// The routes of an API that authenticates callers by their connection. Metrics count each route by its path.
 pub struct Routes {
     api: Dialect,
     prefix: &'static str,
@@ -39,23 +39,23 @@ pub struct Routes {
     router: Router<Arc<Edge>>,
 }
 
-/// Lets requests in.
+/// The middleware's settings for one route.
 #[derive(Clone, Copy)]
 pub struct Entering {
     pub asked: Asked,
     pub refuse: Refuse,
-    /// For a route that tells how the node stands, and nothing else, to whoever asks: by whatever name they ask it.
+    /// Whether any `Host` is accepted. Only for unauthenticated health checks.
     pub by_any_name: bool,
 }
 
-/// A handler that requests have to enter first.
+/// A handler wrapped in the middleware.
 #[derive(Clone)]
 pub struct Entered<H> {
     pub entering: Entering,
     pub handler: H,
 }
 
-/// A request that has come in, or was refused.
+/// The middleware's future: either the running handler or a rejection.
 pub struct Answering<F> {
     arrival: Arc<Arrival>,
     refuse: Refuse,
@@ -63,7 +63,7 @@ pub struct Answering<F> {
 }
 
 impl Routes {
-    /// Below this prefix, which ends with a slash.
+    /// Starts a set of routes under `prefix`, which must end with a slash.
     pub fn new(api: Dialect, prefix: &'static str, refuse: Refuse) -> Self {
         Self {
             api,
@@ -73,7 +73,7 @@ impl Routes {
         }
     }
 
-    /// One that does this, in the audit's terms. It is asked whatever the HTTP method is.
+    /// Adds a route that is audited as `action`. The handler receives every HTTP method.
     pub fn route<H, T>(self, path: &'static str, action: Action, handler: H) -> Self
     where
         H: Handler<T, Arc<Edge>, Future: Unpin>,
@@ -82,7 +82,7 @@ impl Routes {
         self.add(path, Some(action), handler)
     }
 
-    /// One that tells how the node stands, and nothing else, to whoever asks.
+    /// Adds an unauthenticated health route.
     pub fn open_route<H, T>(self, path: &'static str, handler: H) -> Self
     where
         H: Handler<T, Arc<Edge>, Future: Unpin>,
@@ -120,7 +120,7 @@ impl From<Routes> for Router<Arc<Edge>> {
 }
 
 impl Entering {
-    /// Has a request answered by this, if it may come in.
+    /// Runs `answer` unless the server's request checks reject the request.
     pub(super) fn enter<F>(self, request: Request, answer: impl FnOnce(Request) -> F) -> Answering<F> {
         let arrival = Arrival::of(request.extensions()).clone();
         arrival.asks(self.asked);

@@ -1,5 +1,5 @@
-//! What a scrape gets. How something stands is looked up when it is asked for; only what happens is counted
-//! as it happens, so that metrics cost requests next to nothing.
+//! Renders the Prometheus metrics. Gauges are computed at scrape time and only events are counted as they
+//! happen, so metrics add almost no cost to requests.
 
 use conclave_audit::AuditRoom;
 use conclave_cluster::node::Cluster;
@@ -12,7 +12,7 @@ use std::{sync::Arc, time::Duration};
 use tokio::time::interval;
 use tokio_util::sync::CancellationToken;
 
-/// How often durations that were noted are counted into their buckets: until then each takes memory.
+/// How often recorded durations are folded into histogram buckets. Until then each one takes memory.
 const COUNT_EVERY: Duration = Duration::from_secs(5);
 
 /// The metrics of this process.
@@ -33,12 +33,12 @@ impl Exposition {
         }
     }
 
-    /// The names in the API's certificate: scrapers ask this node by them as well.
+    /// The names in the API certificate, which the metrics listener also accepts as `Host`.
     pub fn names(&self) -> Vec<String> {
         self.tls.in_use().names.clone()
     }
 
-    /// Keeps memory bounded though nobody scrapes, until `stop` is cancelled.
+    /// Keeps the histograms' memory bounded even without scrapes, until `stop` is cancelled.
     pub async fn keep_small(&self, stop: CancellationToken) {
         let mut ticks = interval(COUNT_EVERY);
         loop {
@@ -57,7 +57,7 @@ impl Exposition {
         metrics::show_certificate(self.tls.in_use().expires);
         metrics::show_log(telemetry::dropped_lines());
         metrics::show_streams(streams.count(), streams.lag_records());
-        // Damage is found, and told, by the node itself.
+        // Read errors are ignored here, because the node detects and reports corruption itself.
         if let Ok(room) = AuditRoom::of(&cluster.view()) {
             metrics::show_audit(&room);
         }

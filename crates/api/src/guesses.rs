@@ -1,6 +1,6 @@
-//! How many keys that are nobody's one source may present. To look for one costs a question to the other nodes, and whoever
-//! guesses would have them busy with it. Only misses count: who has a key is not held up by its own joining, however many
-//! machines it brings.
+//! Rate-limits failed authentication attempts per source address. Looking up an unknown key takes a read
+//! barrier, so an attacker who guesses keys could keep the other nodes busy. Only failures count, so any
+//! number of devices can enroll with a valid key.
 
 use super::Edge;
 use conclave_cluster::model::LeaseId;
@@ -48,25 +48,25 @@ fn is_valid_locally(edge: &Edge, lease: LeaseId) -> Result<bool, OperationError>
     Ok(found.is_some_and(|found| found.is_living))
 }
 
-/// Counts misses by [source](source_of).
+/// A leaky bucket of failed attempts for each [source](source_of).
 pub struct Guesses {
     per_s: f64,
     sources: Mutex<LimiterMap<IpAddr, Missed>>,
 }
 
-/// What is not forgiven yet.
+/// One source's bucket: the failures that had not drained yet at `as_of`.
 struct Missed {
     keys: f64,
     as_of: Instant,
 }
 
 impl Guesses {
-    /// So many seconds' misses may come at once.
+    /// The burst size, in seconds' worth of failures.
     const AT_ONCE_S: f64 = 10.0;
-    /// Sources that are remembered. Beyond, those are forgotten first that rested longest.
+    /// The maximum number of tracked sources. The least recently used are evicted first.
     const REMEMBERED: usize = 16_384;
 
-    /// With so many a second.
+    /// Allows each source `per_s` failures per second.
     pub fn new(per_s: u32) -> Self {
         Self {
             per_s: f64::from(per_s.max(1)),
@@ -74,15 +74,15 @@ impl Guesses {
         }
     }
 
-    /// Whether somebody there may have one more key looked for.
+    /// Checks that this address may cause one more lookup.
     ///
     /// # Errors
-    /// Too many were nobody's.
+    /// `RateLimited` if it has had too many failures.
     pub fn allow(&self, from: IpAddr) -> Result<(), OperationError> {
         self.allow_at(from, Instant::now())
     }
 
-    /// It was nobody's.
+    /// Counts one failed attempt.
     pub fn count(&self, from: IpAddr) {
         self.count_at(from, Instant::now());
     }

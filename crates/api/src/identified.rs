@@ -13,25 +13,25 @@ use conclave_types::grants::{Grants, Principal, PrincipalKind};
 use std::sync::Arc;
 use tokio::time::Instant;
 
-/// Filters of the log know these lines by this name.
+/// Users' log filters refer to this target.
 const LOG_TARGET: &str = "conclave::server::call";
 
-/// Why a call was refused before its body was read. The messages are what the caller hears.
+/// Why a request was rejected before its body was read. The messages are sent to the caller.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum NotAdmitted {
-    /// Logged and counted already, with its reason.
+    /// The caller could not be authenticated. The reason has already been logged and counted.
     #[error("access denied: the caller could not be identified; show a certificate of the clients' CA")]
     Unidentified,
-    /// The same of a machine that joined, and shows the certificate that it got.
+    /// The caller presented the certificate of a device that is deleted or not approved.
     #[error(
         "access denied: this machine is not known here, or no longer: it was deleted, or waits for its approval; to come \
          back it has to join again"
     )]
     UnknownDevice,
-    /// Nobody has the key of Tailscale's API that was presented, or nobody any more.
+    /// The presented Tailscale API key is unknown, expired or deleted.
     #[error("access denied: there is no such key, or no longer")]
     UnknownKey,
-    /// It opens that API only.
+    /// The key lacks the `secrets` scope, so it is valid only for the Tailscale API.
     #[error(
         "access denied: the key that was presented lacks the scope `secrets`, and opens Tailscale's API only"
     )]
@@ -39,7 +39,7 @@ pub enum NotAdmitted {
     /// The caller is over its own limits.
     #[error(transparent)]
     Limited(OperationError),
-    /// All slots are taken.
+    /// All concurrency slots are taken.
     #[error("too many requests are being worked on")]
     Busy,
 }
@@ -62,8 +62,8 @@ pub async fn resolve_mounts(edge: &Edge, mut caller: Caller) -> Result<Caller, N
     Ok(caller)
 }
 
-/// Admits whoever calls from an address, who has not said yet who he is: to log in, or to be looked for. Others who call from
-/// there count with him. What he may do, the dialect decides.
+/// Admits an unauthenticated caller, for a login or a credential lookup. All callers at one address share its
+/// limits. It gets all grants, so the API must restrict what it does.
 pub fn admit_anybody(
     edge: &Edge,
     parts: &Parts,
@@ -80,8 +80,8 @@ pub fn admit_anybody(
     admit_as(edge, parts, Ok(identity), api, action)
 }
 
-/// Admits whoever a credential says it is that the dialect found in the request. The connection's own identity then
-/// counts for nothing: rights of two are never united.
+/// Admits a caller that the API authenticated by a credential in the request. The connection's own identity
+/// is ignored, because the permissions of two identities are never combined.
 pub fn admit_as(
     edge: &Edge,
     parts: &Parts,
@@ -92,7 +92,7 @@ pub fn admit_as(
     admit_on_account(edge, parts, identified, None, api, action)
 }
 
-/// The same of somebody who has several credentials: their requests count together, with this name.
+/// Like [`admit_as`], but the limits apply to `account`, so that one user's credentials share them.
 pub fn admit_on_account(
     edge: &Edge,
     parts: &Parts,

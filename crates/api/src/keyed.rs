@@ -1,7 +1,8 @@
-//! Callers who present a key or a token of Tailscale's API that has the scope `secrets`: by every API they are `key:ID`, and
-//! what is granted to that name and to the key's tags decides. Who they are by their connection does not count then.
+//! Authenticates callers that present a Tailscale API key or OAuth token with the `secrets` scope to another
+//! API. The principal is `key:ID`, and the grants of that principal and of the key's tags apply. The
+//! connection's identity is ignored.
 //!
-//! Each of their commands is done only while the key lives: one whose deletion was answered is refused by every node.
+//! Each command has a precondition that the key is valid, so an acknowledged deletion applies on every node.
 
 use super::{
     Edge,
@@ -19,12 +20,12 @@ use conclave_service::{
 };
 use hyper::{HeaderMap, header::AUTHORIZATION};
 
-/// Whether this is to be a key or a token of Tailscale's API. Nothing else begins so by which a caller is known.
+/// Whether a credential has the prefix of Tailscale keys and tokens. No other credential starts with it.
 pub fn is_one(presented: &[u8]) -> bool {
     presented.starts_with(TailnetPrefix::COMMON.as_bytes())
 }
 
-/// What a request's bearer presents.
+/// The bearer token in the `Authorization` header.
 pub fn bearer(headers: &HeaderMap) -> Option<&str> {
     headers.get_all(AUTHORIZATION).iter().find_map(|credential| {
         let (scheme, token) = credential.to_str().ok()?.split_once(' ')?;
@@ -33,7 +34,7 @@ pub fn bearer(headers: &HeaderMap) -> Option<&str> {
     })
 }
 
-/// Admits whoever holds the key that is presented.
+/// Admits the bearer of the presented key.
 pub async fn admit(
     edge: &Edge,
     parts: &Parts,
@@ -42,7 +43,7 @@ pub async fn admit(
     action: Action,
 ) -> Result<Caller, NotAdmitted> {
     let Some(holder) = find(edge, parts, presented).await? else {
-        // It is logged and counted there.
+        // Called only to log and count the failure.
         let _ = identified::admit_as(edge, parts, Err(Unidentified::TokenUnknown), api, action);
         return Err(NotAdmitted::UnknownKey);
     };
@@ -72,12 +73,13 @@ pub async fn admit(
         .await;
     Err(match denied {
         OperationError::Denied => NotAdmitted::KeyWithoutSecrets,
-        // It could not be recorded.
+        // The denial could not be audited.
         error => NotAdmitted::Limited(error),
     })
 }
 
-/// Another node may have made the key just now. To ask is work, and whoever guesses has it done only so often.
+/// Looks up a key locally and then, because another node may have just created it, after a read barrier.
+/// Failures of the second lookup are rate-limited per address.
 pub async fn find(edge: &Edge, parts: &Parts, presented: &[u8]) -> Result<Option<KeyHolder>, NotAdmitted> {
     let deadline = edge.deadline();
     let known = edge.leases.holder_here(presented, deadline).await;

@@ -1,7 +1,7 @@
-//! A router below a prefix, whose dialect sees its own paths alone, and answers everything there.
+//! A service that nests an API's router under a prefix and wraps all of it in the middleware.
 //!
-//! `LIST`, `SCAN` and `HELP`, which Vault's clients may send, are no methods that routers know: they arrive as `GET` with
-//! `list=true` and the like, which means the same there.
+//! Vault clients may send the methods `LIST`, `SCAN` and `HELP`, which axum cannot route. They are rewritten
+//! to the equivalent `GET` with `list=true`, `scan=true` or `help=1`.
 
 use super::entering::{Answering, Entering};
 use axum::{Router, extract::Request, response::Response, routing::future::RouteFuture};
@@ -16,11 +16,11 @@ use std::{
 };
 use tower::Service;
 
-/// The router, to be nested as a service.
+/// The router, to be passed to `nest_service`.
 #[derive(Clone)]
 pub struct Nested {
     pub entering: Entering,
-    /// Whether a request only asks how the node stands: then it comes in by whatever name it asks for.
+    /// Whether a request is a health check, for which any `Host` is accepted.
     pub is_by_any_name: fn(&Uri) -> bool,
     pub router: Router,
 }
@@ -56,7 +56,7 @@ impl Service<Request> for Nested {
     }
 }
 
-/// `None`: it would be too long.
+/// Prepends a parameter to the URI's query. `None` if the URI would be too long.
 fn asking(uri: &Uri, asked: &str) -> Option<Uri> {
     let query = uri.query().map_or_else(String::new, |query| format!("&{query}"));
     let path_and_query = format!("{}?{asked}{query}", uri.path());

@@ -1,17 +1,17 @@
-//! When callers are to try again after an outage, in every dialect.
+//! The `Retry-After` values that all APIs send during an outage.
 
 use conclave_seal::SealedReason;
 use conclave_service::operations::OperationError;
 use std::time::Duration;
 
-/// After what ends by itself: a cluster elects a leader, and a node starts, in about a second.
+/// For an outage that ends on its own. An election or a node's start takes about a second.
 pub const SOON: Duration = Duration::from_secs(1);
-/// While somebody is waited for who has been told.
+/// While a request awaits an operator, such as a device's approval.
 pub const FOR_PEOPLE: Duration = Duration::from_secs(5);
-/// After what people have to end.
+/// For an outage that an operator has to fix.
 const LATER: Duration = Duration::from_secs(30);
 
-/// After an operation met an outage.
+/// `Retry-After` for an operation that failed because of an outage.
 pub fn after_outage(error: &OperationError) -> Duration {
     match error {
         OperationError::Sealed { reason } => after_seal(reason),
@@ -20,7 +20,7 @@ pub fn after_outage(error: &OperationError) -> Duration {
     }
 }
 
-/// After a node was found sealed.
+/// `Retry-After` for a sealed node.
 pub fn after_seal(reason: &SealedReason) -> Duration {
     if reason.is_awaited() { SOON } else { LATER }
 }

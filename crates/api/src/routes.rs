@@ -1,5 +1,6 @@
-//! Routes that know methods apart, for dialects whose paths name things. What a request asks without there being such a path
-//! or method is refused in the dialect's form, and each refusal is told once it is known what the request was about.
+//! A route builder for REST-style APIs, which dispatches by HTTP method. Unknown paths and methods get errors
+//! in the API's format. A handler's error is rendered by a wrapper that knows the request's URI and action,
+//! so that it can name the resource.
 
 use super::{
     Answer, Edge,
@@ -27,46 +28,47 @@ use std::{
     task::{Context, Poll, ready},
 };
 
-/// How a dialect refuses. As a response it is [told later](tell_later).
+/// An API's error type. Its `IntoResponse` must call [`tell_later`].
 pub trait Refuse: IntoResponse + Clone + Send + Sync + 'static {
     const API: Dialect;
 
-    /// Refuses what never came to a route.
+    /// The response for a request that was rejected outside its handler.
     fn at_entrance(status: StatusCode, message: &str) -> Answer;
 
-    /// There is no such path.
+    /// The error for an unknown path.
     fn no_such_path() -> Self;
 
-    /// The path has only these methods, as `Allow` has them. That header is added to the answer.
+    /// The error for an unsupported method. `allowed` is the value of the `Allow` header, which the router
+    /// adds.
     fn no_such_method(allowed: &str) -> Self;
 
-    /// The answer to this request.
+    /// Renders this error for the given request.
     fn answer(&self, about: &About) -> Answer;
 }
 
-/// What a request was about.
+/// The facts about a request that an error response may name.
 pub struct About {
-    /// In the audit's terms.
+    /// The route's audit action.
     pub action: Option<Action>,
     pub uri: Uri,
 }
 
-/// Routes below one path, each with what it does in the audit's terms.
+/// Routes under one path prefix, each with its audit action.
 pub struct Routes<R> {
     below: &'static str,
     paths: Vec<At>,
     refusal: PhantomData<fn() -> R>,
 }
 
-/// What can be done at one path.
+/// The handlers of one path.
 struct At {
     path: &'static str,
-    /// What callers with another method are told.
+    /// The value of the `Allow` header.
     allowed: String,
     methods: MethodRouter<Arc<Edge>>,
 }
 
-/// Names the setters by their methods.
+/// Defines one builder method per HTTP method.
 macro_rules! methods {
     ($($name:ident $method:ident)*) => {$(
         pub fn $name<H, T>(self, path: &'static str, action: Action, handler: H) -> Self
@@ -111,7 +113,7 @@ impl<R: Refuse> Routes<R> {
         self
     }
 
-    /// They answer everything below the path at which they are nested.
+    /// Builds the router, with a fallback that returns the API's 404 for every other path.
     pub fn answering_all(self) -> Router<Arc<Edge>> {
         Router::from(self).fallback(nothing::<R>())
     }
@@ -127,19 +129,20 @@ impl<R: Refuse> From<Routes<R>> for Router<Arc<Edge>> {
     }
 }
 
-/// Takes a refusal to where it is known what its request was about.
+/// Stores an error in an empty response. The route's wrapper renders it, with the request's details.
 pub fn tell_later(refusal: impl Refuse) -> Response {
     let mut response = Response::default();
     response.extensions_mut().insert(refusal);
     response
 }
 
-/// A route for a path that there is not. What is nested does not answer its own path with a slash behind it.
+/// A route that returns the API's 404. Add it for the prefix with a trailing slash, which a nested router
+/// does not match.
 pub fn nothing<R: Refuse>() -> MethodRouter<Arc<Edge>> {
     any(entered::<R, _>(None, async || R::no_such_path()))
 }
 
-/// A route that tells everybody the same.
+/// An unauthenticated GET route.
 pub fn open<R, H, T>(handler: H) -> MethodRouter<Arc<Edge>>
 where
     R: Refuse,
@@ -149,7 +152,8 @@ where
     only::<R>("GET", get(entered::<R, _>(None, handler)))
 }
 
-/// Says which methods there are to whoever comes with another. HEAD is none: it would be recorded that something was shown.
+/// Responds to other methods with 405 and `Allow`. HEAD is rejected too, because it would be audited as a
+/// read that returned nothing.
 fn only<R: Refuse>(allowed: &str, methods: MethodRouter<Arc<Edge>>) -> MethodRouter<Arc<Edge>> {
     let header = HeaderValue::from_str(allowed).expect("names of methods are a header's value");
     let refusal = R::no_such_method(allowed);
@@ -176,7 +180,7 @@ fn entered<R: Refuse, H>(action: Option<Action>, handler: H) -> Entered<Explaine
     Entered { entering, handler }
 }
 
-/// A handler whose refusals say what they are about.
+/// A handler wrapper that renders errors with the request's URI and action.
 struct Explained<R, H> {
     handler: H,
     action: Option<Action>,

@@ -1,13 +1,13 @@
-//! The cluster's time, as answers have it.
+//! Converts the cluster's state time to the timestamps in responses.
 
 use jiff::Timestamp;
 
-/// A state time in milliseconds. What lies beyond all calendars is their end.
+/// The timestamp of a state time in milliseconds. It saturates at the latest representable time.
 pub fn timestamp(time_ms: u64) -> Timestamp {
     conclave_types::time::saturating_timestamp(time_ms)
 }
 
-/// The same as RFC 3339 has it, in whole seconds.
+/// A state time as RFC 3339, in whole seconds.
 pub fn in_seconds(time_ms: u64) -> String {
     format!("{:.0}", timestamp(time_ms))
 }
