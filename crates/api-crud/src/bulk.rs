@@ -1,5 +1,5 @@
-//! Several operations in one request, each by itself: what is refused of one leaves the others as they are. They are done one
-//! after the other, in their order, so that two on one secret do what they say.
+//! The `bulk` route: several independent operations in one request. If one fails, the others are unaffected.
+//! They run in order, so two operations on the same secret have a predictable result.
 
 use super::{
     Answered,
@@ -15,7 +15,7 @@ use conclave_service::operations::OperationError;
 use hyper::StatusCode;
 use serde_json::{Value, json};
 
-/// The most operations of a request.
+/// The maximum number of operations in one request.
 const OPERATIONS_MAX: usize = 100;
 
 pub(super) async fn bulk(call: Call, fields: CrudBody) -> Answered {
@@ -29,7 +29,8 @@ pub(super) async fn bulk(call: Call, fields: CrudBody) -> Answered {
     let mut results = Vec::with_capacity(operations.len());
     let mut is_cut_off = false;
     for (call, operation) in calls.iter().zip(&operations) {
-        // Nothing is left to be done minutes later, with a majority again: by then its caller has asked elsewhere.
+        // After the quorum is lost, skip the rest. They might otherwise run minutes later, when the caller
+        // has already retried at another node.
         let done = match is_cut_off {
             true => Err(OperationError::NoMajority.into()),
             false => one(call, operation).await,
@@ -47,7 +48,7 @@ pub(super) async fn bulk(call: Call, fields: CrudBody) -> Answered {
 
 const OPERATIONS: &str = "operations";
 
-/// What an operation needs to be allowed. `None`: it says nothing that could be.
+/// The purpose and URI that an operation must be authorized for. `None` if the operation is malformed.
 fn wanted(operation: &CrudBody) -> Option<(Purpose, SecretUri)> {
     Some((purpose(operation).ok()?, operation.uri("uri").ok()?))
 }
@@ -74,7 +75,7 @@ async fn one(call: &Call, operation: &CrudBody) -> Result<Value, Refusal> {
     }
 }
 
-/// What became of one: its status, and what the same request alone is answered.
+/// One operation's result: its status and the body that it would get as a separate request.
 fn result(done: Result<Value, Refusal>) -> Value {
     match done {
         Ok(mut done) => {

@@ -1,5 +1,5 @@
-//! Who calls: whoever the identity provider's token says it is. In a cluster for development that asks for none, whoever
-//! comes without one is who the connection says. A key of Tailscale's API is as good as a token.
+//! Authentication of CRUD API requests. The caller presents a JWT from the identity provider, or a Tailscale
+//! API key. A development cluster that requires no token falls back to the connection's identity.
 
 use super::{errors::Refusal, foreseen::Foreseen};
 use axum::extract::FromRequestParts;
@@ -17,14 +17,14 @@ use jiff::Timestamp;
 use serde_json::Value;
 use std::{net::IpAddr, sync::Arc};
 
-/// A call whose caller is known and within its limits. To be had before the body is read.
+/// A request that is authenticated and within its caller's limits. Extract it before reading the body.
 #[derive(Clone)]
 pub(super) struct Call {
     pub(super) edge: Arc<Edge>,
     pub(super) caller: Caller,
-    /// What the caller's token says. `None`: there is none, and none is needed.
+    /// The claims of the caller's JWT. `None` if the caller authenticated without one.
     pub(super) claims: Option<Arc<Claims>>,
-    /// What was decided already, with others of the same request.
+    /// The decision that a bulk request fetched in advance for this operation.
     pub(super) foreseen: Option<Arc<Foreseen>>,
 }
 
@@ -36,22 +36,22 @@ impl FromRequestParts<Arc<Edge>> for Call {
             .asked()
             .action
             .unwrap_or(Action::Info);
-        // Whoever comes to a sealed node is told that, and not that nobody knows him.
+        // A sealed node must report that it is sealed, not that the caller is unknown.
         let keyring = edge.sealer.keyring_by(edge.deadline()).await;
         keyring.map_err(OperationError::from)?;
         let needs_token = edge.crud.needs_token || !edge.identifier.is_for_development();
-        // Where nobody needs one, and none could be checked, it is not looked at.
+        // Ignore the token if none is required and there is no provider to verify it with.
         let is_looked_at = needs_token || edge.crud.provider.is_some();
         let presented = keyed::bearer(&parts.headers);
         let presented = presented.filter(|token| is_looked_at || keyed::is_one(token.as_bytes()));
         let (caller, claims) = match presented {
-            // What is granted to it decides, also where a decision point is asked about each request.
+            // An API key is authorized by its grants, even if a policy decision point is configured.
             Some(key) if keyed::is_one(key.as_bytes()) => {
                 let admitting = keyed::admit(edge, parts, key.as_bytes(), Dialect::Crud, action);
                 (Box::pin(admitting).await?, None)
             }
             None if needs_token => {
-                // It is logged and counted there.
+                // Called only to log and count the failure.
                 let missing = Err(Unidentified::TokenMissing);
                 let _ = admission::admit_as(edge, parts, missing, Dialect::Crud, action);
                 return Err(Refusal::TokenMissing);
@@ -67,7 +67,7 @@ impl FromRequestParts<Arc<Edge>> for Call {
                 let (principal, claims) = verified?;
                 let identity = Identity {
                     grants: match &edge.crud.decision_point {
-                        // It decides about each request, and about nothing but secrets.
+                        // The decision point authorizes each request, but only for secrets.
                         Some(_) => Arc::new(edge.grants.of(&principal).with_every_secret()),
                         None => edge.grants.of(&principal),
                     },
@@ -91,13 +91,14 @@ impl FromRequestParts<Arc<Edge>> for Call {
 }
 
 impl Call {
-    /// Who the caller is, as the identity provider says it.
+    /// The JWT's `sub` claim, or the principal if there is no JWT.
     pub(super) fn subject(&self) -> String {
         let subject = self.claims.as_ref().and_then(|claims| claims.text("sub"));
         subject.map_or_else(|| self.caller.principal.to_string(), ToOwned::to_owned)
     }
 
-    /// Whether the caller's token has a scope, or needs none: in `scope`, a text of several or a list, or in `scp`.
+    /// Whether the caller's JWT has this scope, or no scope is required. Scopes are read from `scope` and
+    /// `scp`, each a space-separated string or a list.
     pub(super) fn has_scope(&self, scope: &str) -> bool {
         let Some(claims) = &self.claims else { return true };
         if !self.edge.crud.needs_scope && self.edge.identifier.is_for_development() {
@@ -112,7 +113,7 @@ impl Call {
     }
 }
 
-/// Whom a token is about, if the identity provider signed it, for us, and for now.
+/// Verifies a JWT's signature, issuer, audience and validity period, and returns its subject and claims.
 async fn verify(edge: &Edge, token: &str, from: IpAddr) -> Result<(Principal, Claims), Refusal> {
     let invalid = |reason: &dyn std::fmt::Display| Refusal::TokenInvalid(reason.to_string());
     let CrudSettings {
@@ -126,7 +127,7 @@ async fn verify(edge: &Edge, token: &str, from: IpAddr) -> Result<(Principal, Cl
     let jwt = Jwt::read(token).map_err(|error| invalid(&error))?;
     let keys = Keys::Published(provider.keys.clone());
     let providers = edge.identifier.providers();
-    // To ask the provider is work, and whoever makes up keys has it done only so often.
+    // An unknown key ID causes a request to the provider, so failures are rate-limited per address.
     let is_asked = !providers.hold_key_of(&jwt, &keys);
     if is_asked {
         edge.guesses.allow(from)?;
@@ -139,7 +140,7 @@ async fn verify(edge: &Edge, token: &str, from: IpAddr) -> Result<(Principal, Cl
     }
     let claims = verified.map_err(|error| match error {
         VerifyError::Jwt(error) => invalid(&error),
-        // Where it is and what is wrong stands in the log: the caller is nobody yet.
+        // The provider's address and the cause go only to the log, because the caller is unauthenticated.
         VerifyError::Provider(_) => Refusal::ProviderUnavailable,
     })?;
     let says_for_whom = claims.audiences().is_none_or(|audiences| !audiences.is_empty());

@@ -1,5 +1,6 @@
-//! Whether a call may do something: first by its token's scope, then by the policy decision point, or where there is none by
-//! the caller's grants. What was decided goes into the record of what is done, or that it was not.
+//! Authorization of CRUD API requests. The token's scope is checked first. Then the policy decision point
+//! decides or, if there is none, the caller's grants. The decision is added to the audit entry, whether it
+//! permits or denies.
 
 use super::{
     caller::Call, errors::Refusal, foreseen::Foreseen, place::Place, purpose::Purpose, uri::SecretUri,
@@ -20,24 +21,23 @@ use tokio::time::Instant;
 
 const LOG_TARGET: &str = "conclave::api::crud::decide";
 
-/// A call that may do one thing to one secret.
+/// The authorization to perform one operation on one secret.
 pub(super) struct Allowed {
-    /// With the decision that records name.
+    /// The caller, with the decision for the audit entry.
     pub(super) caller: Caller,
-    /// The secret.
     pub(super) name: FullName,
     place: Place,
 }
 
-/// Who made a secret, and whose it is: pairs that Vault's API shows too.
+/// The custom metadata keys for a secret's creator and owner. The Vault API shows them too.
 pub(super) const CREATED_BY: &str = SecretMetadata::CREATED_BY;
 pub(super) const CREATED_AT: &str = SecretMetadata::CREATED_AT;
 pub(super) const OWNER: &str = SecretMetadata::OWNER;
-/// What a policy decision point calls what it decides about.
+/// The resource type in requests to the policy decision point.
 const SECRET: &str = "secret";
 
 impl Allowed {
-    /// The same, as long as what the other one may do is where it was as well.
+    /// Adds the preconditions of `other`, so that the operation fails if either secret or mount changes.
     pub(super) fn beside(self, call: &Call, other: &Self) -> Self {
         let place = self.place.beside(&other.place);
         Self {
@@ -49,7 +49,7 @@ impl Allowed {
 }
 
 impl Call {
-    /// Lets the call do this to the secret that a URI names.
+    /// Authorizes `purpose` on the secret that the URI names.
     pub(super) async fn allow(&self, purpose: Purpose, uri: &SecretUri) -> Result<Allowed, Refusal> {
         let place = Place::of(&self.edge, uri).await?;
         let name = place.secret(uri)?;
@@ -67,7 +67,7 @@ impl Call {
         })
     }
 
-    /// Lets the call look through a store, or what lies below a part of a name in it.
+    /// Authorizes listing a mount, or a directory in it.
     pub(super) async fn allow_listing(&self, uri: &SecretUri) -> Result<(Caller, StorePath), Refusal> {
         let place = Place::of(&self.edge, uri).await?;
         let decision = self.decide(Purpose::ReadMetadata, uri, None, None).await;
@@ -76,7 +76,7 @@ impl Call {
         Ok((place.bind(&self.edge, caller), place.store))
     }
 
-    /// Goes on as was decided, or records that it does not.
+    /// Returns the caller with the decision attached if it permits. Otherwise audits the denial.
     async fn follow(
         &self,
         purpose: Purpose,
@@ -98,7 +98,7 @@ impl Call {
             .await;
         match recorded {
             OperationError::Denied => Err(refusal),
-            // It could not be recorded.
+            // The denial could not be audited.
             error => Err(error.into()),
         }
     }
@@ -130,7 +130,8 @@ impl Call {
         }
         let Some(point) = &self.edge.crud.decision_point else {
             let is_allowed = self.is_granted(purpose, uri, name) || {
-                // Another node may have given the right just now. Where nobody can say, neither can the refusal be recorded.
+                // Another node may have just granted the permission. If that cannot be checked, the denial
+                // cannot be audited either.
                 let judging = self.caller.basis.judge_again(By::Records, self.edge.deadline());
                 judging.await.is_ok() && self.is_granted(purpose, uri, name)
             };
@@ -180,19 +181,19 @@ impl Call {
         let grants = self.caller.rights();
         let rights = purpose.rights(uri.fragment.is_some());
         let allows = |name| rights.iter().all(|right| grants.allows(*right, name));
-        // Of a listing each name is looked at by itself.
+        // A listing authorizes each name separately later.
         name.map_or(!grants.is_empty(), allows)
     }
 
-    /// The same call for each of several things that one request wants done. A policy decision point is asked about all of them
-    /// at once, if it can be; what is `None` is none of its business.
+    /// Returns a copy of this call for each operation of a bulk request. If the policy decision point
+    /// supports batches, all decisions are fetched in one request. `None` entries are skipped.
     pub(super) async fn foreseeing(&self, wanted: &[Option<(Purpose, SecretUri)>]) -> Vec<Self> {
         let mut calls = vec![self.clone(); wanted.len()];
         let Some(point) = &self.edge.crud.decision_point else {
             return calls;
         };
         let (mut asked, mut questions) = (Vec::new(), Vec::new());
-        // For all of them together.
+        // One deadline for all operations.
         let deadline = self.edge.deadline();
         for (position, wanted) in wanted.iter().enumerate() {
             let Some((purpose, uri)) = wanted
@@ -201,7 +202,7 @@ impl Call {
             else {
                 continue;
             };
-            // What cannot be asked is told when its turn comes.
+            // Skip on error; the operation reports it when it runs.
             let Ok(name) = Place::of(&self.edge, uri)
                 .await
                 .and_then(|place| place.secret(uri))
@@ -223,7 +224,7 @@ impl Call {
         let answered = point.ask_all(providers.calls(), &questions, id, self.edge.deadline());
         let verdicts = match answered.await {
             Ok(verdicts) => verdicts,
-            // It need not know this question: then it is asked about one after the other.
+            // The batch endpoint is optional. Without it, each operation is authorized separately.
             Err(Undecided::Refused(
                 StatusCode::NOT_FOUND | StatusCode::METHOD_NOT_ALLOWED | StatusCode::NOT_IMPLEMENTED,
             )) => return calls,
@@ -240,7 +241,7 @@ impl Call {
         calls
     }
 
-    /// What the decision point is asked: never a value, nor a token.
+    /// Builds the request to the policy decision point. It never contains a secret's value or a token.
     async fn question(
         &self,
         purpose: Purpose,
@@ -296,7 +297,7 @@ impl Call {
     }
 }
 
-/// While it does not answer, each request comes here.
+/// Logs that the decision point failed. Throttled, because every request fails during an outage.
 fn report_undecided(error: &Undecided) {
     static REPORTS: Reports = Reports::new();
     if let Some(undecided) = REPORTS.count(Instant::now()) {
@@ -304,7 +305,7 @@ fn report_undecided(error: &Undecided) {
     }
 }
 
-/// What is not done, and what its record says.
+/// A denied request: the decision for the audit entry, and the error for the client.
 struct Refused {
     decision: Decision,
     refusal: Refusal,

@@ -1,5 +1,5 @@
-//! What happens, for whoever develops against this API: a stream of changes, and the last records of the audit. Elsewhere
-//! there are no such paths; the audit has its own.
+//! Routes that exist only in development environments: a stream of changes and the latest audit entries.
+//! Elsewhere they return 404, and the native API serves the audit log.
 
 use super::{Answered, caller::Call, errors::Refusal, fields::CrudQuery, secrets::ok, uri::SecretUri};
 use axum::Extension;
@@ -14,9 +14,9 @@ use conclave_service::{
 use serde_json::json;
 use std::sync::Arc;
 
-/// As much as is shown of the audit.
+/// The maximum number of audit entries returned.
 const RECORDS: usize = AuditQuery::LIMIT;
-/// What the stream of changes is about, for whoever decides.
+/// The resource for which the change stream is authorized.
 const EVERYTHING: &str = "openbao+kv2://secret";
 
 pub(super) async fn events(call: Call, Extension(arrival): Extension<Arc<Arrival>>) -> Answered {

@@ -1,4 +1,5 @@
-//! Each refusal's status, code and words: `{"error": {"code", "message"}}`. None repeats a value or a token.
+//! The CRUD API's errors: `{"error": {"code", "message"}}` and an HTTP status. No error contains a secret's
+//! value or a token.
 
 use super::uri::{UriCode, UriError};
 use axum::response::{IntoResponse, Response};
@@ -20,49 +21,48 @@ use std::fmt::Display;
 
 const LOG_TARGET: &str = "conclave::api::crud::errors";
 
-/// Why a request is not answered as asked.
+/// Why a CRUD API request failed.
 #[derive(Clone, Debug)]
 pub(super) enum Refusal {
-    /// The URI keeps not the rules, or leads nowhere here.
+    /// The URI is malformed, or names no mount of this cluster.
     Uri(UriError),
-    /// A token is needed, and none was presented.
+    /// A token is required and none was presented.
     TokenMissing,
-    /// The token that was presented proves nothing.
+    /// The token failed verification.
     TokenInvalid(String),
-    /// The identity provider does not answer.
+    /// The identity provider is unreachable.
     ProviderUnavailable,
     /// The token lacks this scope.
     ScopeMissing(&'static str),
-    /// Whoever decides about it said no.
+    /// The policy decision point or the grants denied the request.
     Denied,
-    /// Nobody could decide.
+    /// The policy decision point gave no decision.
     Undecided,
-    /// Not recognised, or over a limit.
+    /// The caller is unauthenticated or over a limit.
     NotAdmitted(NotAdmitted),
-    /// The body was not read.
+    /// The body could not be read.
     Body(BodyError),
-    /// The body is no JSON object.
+    /// The body is not a JSON object.
     Json(ObjectError),
-    /// A field or a parameter is wrong.
+    /// A body field or query parameter is invalid.
     Field { name: &'static str, reason: String },
-    /// The secret has no such field.
+    /// The secret lacks the field that the URI's fragment names.
     NoSuchField,
-    /// What is asked is not served for this kind of URI.
+    /// The operation is not supported for this kind of URI.
     NotServed(&'static str),
-    /// Writing there is for development alone.
+    /// `yaml://` is writable only in development environments.
     ReadOnly,
-    /// Too many do it already.
+    /// Too many streams are open.
     Busy(String),
-    /// No such path.
+    /// The path matches no route.
     NoSuchRoute,
-    /// No such method here.
+    /// The route does not support the HTTP method.
     NoSuchMethod { allowed: String },
-    /// The operation was refused.
+    /// The service layer rejected the operation.
     Operation(OperationError),
 }
 
 impl Refusal {
-    /// A field or a parameter is wrong, for this reason.
     pub(super) fn field(name: &'static str, reason: impl Display) -> Self {
         let reason = reason.to_string();
         Self::Field { name, reason }
@@ -140,7 +140,7 @@ const UNAVAILABLE: &str = "UNAVAILABLE";
 const NOT_FOUND: &str = "SECRET_NOT_FOUND";
 const NOT_SERVED: &str = "NOT_IMPLEMENTED";
 
-/// The answer to a refused request; in `bulk` its status and body stand among others.
+/// The response for an error. `bulk` embeds the same status and body in its results.
 pub(super) fn answer(refusal: &Refusal) -> Answer {
     let (status, code, message) = told(refusal);
     let answer = refused(status, code, &message);
@@ -173,7 +173,7 @@ pub(super) fn answer(refusal: &Refusal) -> Answer {
     }
 }
 
-/// Status, code and words of a refusal.
+/// An error's HTTP status, code and message.
 pub(super) fn told(refusal: &Refusal) -> (StatusCode, &'static str, String) {
     let bad = |code, message: String| (StatusCode::BAD_REQUEST, code, message);
     match refusal {

@@ -1,4 +1,4 @@
-//! What a request says, in its body and its query.
+//! Extractors for the body fields and query parameters of CRUD API requests.
 
 use super::{errors::Refusal, uri::SecretUri};
 use axum::extract::{FromRequest, FromRequestParts, Request};
@@ -10,7 +10,7 @@ use hyper::http::request::Parts;
 use std::{convert::Infallible, sync::Arc};
 use zeroize::Zeroizing;
 
-/// The fields of a body, in memory that is wiped. A handler's last argument.
+/// The fields of a JSON body, zeroized on drop. Must be a handler's last argument.
 pub(super) struct CrudBody(Fields);
 
 impl FromRequest<Arc<Edge>> for CrudBody {
@@ -29,28 +29,28 @@ impl From<Object> for CrudBody {
 }
 
 impl CrudBody {
-    /// The JSON text of a field. `null` is none.
+    /// A field's raw JSON. `null` counts as absent.
     pub(super) fn json(&self, name: &str) -> Option<&str> {
         self.0.json(name)
     }
 
-    /// A field that has to be a text.
+    /// A required string field.
     pub(super) fn text(&self, name: &'static str) -> Result<Zeroizing<String>, Refusal> {
         let wrong = |_| Refusal::field(name, "has to be a text");
         required(name, self.0.string(name).map_err(wrong)?)
     }
 
-    /// A field that has to be a URI. It names no version: what is written is always the newest.
+    /// A required URI field. It must not name a version, because writes always create the newest.
     pub(super) fn uri(&self, name: &'static str) -> Result<SecretUri, Refusal> {
         unversioned(name, SecretUri::parse(&self.text(name)?)?)
     }
 
-    /// A field that has to be the URI of a whole secret.
+    /// A required URI field that names a whole secret, without a fragment.
     pub(super) fn whole_uri(&self, name: &'static str) -> Result<SecretUri, Refusal> {
         whole(name, self.uri(name)?)
     }
 
-    /// The versions that a body names: one at least.
+    /// The `versions` field, which must not be empty.
     pub(super) fn versions(&self) -> Result<Vec<Version>, Refusal> {
         let wrong = || Refusal::field(VERSIONS, "has to be a list of numbers from 1 to 4294967295");
         let numbers: Vec<u32> = required(VERSIONS, self.0.parse(VERSIONS).map_err(|_| wrong())?)?;
@@ -61,7 +61,7 @@ impl CrudBody {
         versions.ok_or_else(wrong)
     }
 
-    /// The objects of a list.
+    /// A required field that is a list of objects.
     pub(super) fn objects(&self, name: &'static str) -> Result<Vec<Self>, Refusal> {
         let wrong = || Refusal::field(name, "has to be a list of objects");
         let each: Vec<&serde_json::value::RawValue> =
@@ -79,7 +79,7 @@ fn required<T>(name: &'static str, value: Option<T>) -> Result<T, Refusal> {
 
 const VERSIONS: &str = "versions";
 
-/// A request's query, each parameter once.
+/// A request's query. Each parameter may occur only once.
 pub(super) struct CrudQuery(Query);
 
 impl<S: Sync> FromRequestParts<S> for CrudQuery {
@@ -95,7 +95,7 @@ impl CrudQuery {
         Self(Query::parse(query))
     }
 
-    /// A parameter. Nobody is guessed to mean one of two.
+    /// A parameter's value. A repeated parameter is ambiguous and is rejected.
     pub(super) fn text(&self, name: &'static str) -> Result<Option<&str>, Refusal> {
         let mut said = self.0.values(name);
         let first = said.next();
@@ -105,7 +105,7 @@ impl CrudQuery {
         Ok(first)
     }
 
-    /// The URI of what is to be read, with the version that it or a parameter of its own names.
+    /// The URI to read, with the version from the URI itself or from the `version` parameter.
     pub(super) fn uri_to_read(&self) -> Result<SecretUri, Refusal> {
         let text = required(URI, self.text(URI)?)?;
         let mut uri = SecretUri::parse(text)?;
@@ -119,18 +119,18 @@ impl CrudQuery {
         Ok(uri)
     }
 
-    /// The URI of what is to be changed.
+    /// The URI to change. It must not name a version.
     pub(super) fn uri(&self) -> Result<SecretUri, Refusal> {
         let text = required(URI, self.text(URI)?)?;
         unversioned(URI, SecretUri::parse(text)?)
     }
 
-    /// The URI of a whole secret.
+    /// The URI of a whole secret, without a fragment.
     pub(super) fn whole_uri(&self) -> Result<SecretUri, Refusal> {
         whole(URI, self.uri()?)
     }
 
-    /// A whole number.
+    /// An integer parameter.
     pub(super) fn number(&self, name: &'static str) -> Result<Option<u32>, Refusal> {
         let wrong = |_| Refusal::field(name, "has to be a whole number");
         self.text(name)?
@@ -138,7 +138,7 @@ impl CrudQuery {
             .transpose()
     }
 
-    /// Yes or no; where nothing is said no.
+    /// A boolean parameter, false if absent.
     pub(super) fn flag(&self, name: &'static str) -> Result<bool, Refusal> {
         match self.text(name)?.map(str::to_ascii_lowercase).as_deref() {
             None | Some("" | "false" | "0") => Ok(false),

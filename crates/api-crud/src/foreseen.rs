@@ -4,11 +4,11 @@ use super::{purpose::Purpose, uri::SecretUri};
 use conclave_cluster::command::Precondition;
 use conclave_identity::{Undecided, Verdict};
 
-/// What was decided about one thing that a call is to do.
+/// The policy decision point's verdict on one operation of a bulk request.
 pub(super) struct Foreseen {
     pub(super) purpose: Purpose,
     pub(super) resource: SecretUri,
-    /// About what: that still has to lie there.
+    /// The precondition that the name still refers to the secret that was authorized.
     pub(super) standing: Precondition,
     pub(super) verdict: Result<Verdict, Undecided>,
 }

@@ -1,23 +1,24 @@
-//! The CRUD secrets API: canonical URIs, tokens of an identity provider, decisions of a policy decision point.
+//! The CRUD secrets API. It addresses secrets by canonical URI, authenticates callers by an identity
+//! provider's JWT, and can delegate authorization to a policy decision point.
 //!
-//! | file          | idea                                                                      |
-//! |---------------|----------------------------------------------------------------------------|
-//! | `uri`         | canonical secret URIs                                                      |
-//! | `caller`      | who calls, by the identity provider's token                                |
-//! | `place`       | where URIs lead                                                            |
-//! | `purpose`     | what can be asked, and what it needs                                       |
-//! | `decide`      | whether a call may do it                                                   |
-//! | `foreseen`    | a decision that a bulk request obtained in advance                         |
-//! | `fields`      | what a request says                                                        |
-//! | `secrets`     | writing, reading, rotating and deleting values                             |
-//! | `metadata`    | what is said of secrets, their versions and owners                         |
-//! | `lists`       | their names                                                                |
-//! | `bulk`        | several operations in one request                                          |
-//! | `transfer`    | copying and moving                                                         |
-//! | `development` | what happens, for whoever develops against it                              |
-//! | `errors`      | each refusal's status, code and words                                      |
+//! | module | purpose |
+//! |---|---|
+//! | `uri` | parsing canonical secret URIs |
+//! | `caller` | authentication |
+//! | `location` | resolving a URI to a mount and a secret name |
+//! | `purpose` | the operations, and the scope and permissions that each requires |
+//! | `authorize` | authorization |
+//! | `prefetched` | a decision that a bulk request obtained in advance |
+//! | `fields` | body fields and query parameters |
+//! | `secrets` | writing, reading, rotating and deleting values |
+//! | `metadata` | metadata, versions and owners |
+//! | `lists` | listing and searching names |
+//! | `bulk` | several operations in one request |
+//! | `transfer` | copying and moving |
+//! | `development` | routes for development environments only |
+//! | `errors` | error statuses, codes and messages |
 //!
-//! Differences from upstream and their reasons are in `docs/api/crud.md`.
+//! `docs/api/crud.md` lists the differences from the original API.
 //!
 //! May depend on `conclave-api` and the crates below it, never on another API.
 
@@ -45,10 +46,9 @@ use errors::Refusal;
 use std::sync::Arc;
 
 type Routes = routes::Routes<Refusal>;
-/// What a handler answers.
 type Answered = Result<Answer, Refusal>;
 
-/// Its routes.
+/// The routes of the CRUD API, under `/api/secrets`.
 pub fn router() -> Router<Arc<Edge>> {
     let secrets = Routes::below("")
         .get("/", Get, secrets::read_yaml)

@@ -1,4 +1,4 @@
-//! Names: those below a prefix, and those that have something in them.
+//! Handlers that list secret names by prefix and search them by substring.
 
 use super::{
     Answered,
@@ -22,7 +22,7 @@ pub(super) async fn search(call: Call, query: CrudQuery) -> Answered {
     names(&call, &query, piece.to_owned()).await
 }
 
-/// Answers by URIs. `after` is the last one of the page before.
+/// Responds with one page of URIs. The `after` parameter is the last URI of the previous page.
 async fn names(call: &Call, query: &CrudQuery, piece: String) -> Answered {
     let (uri, prefix) = below(query.text(PREFIX)?.unwrap_or_default())?;
     let most = call.edge.crud.list_limit;
@@ -64,11 +64,12 @@ async fn names(call: &Call, query: &CrudQuery, piece: String) -> Answered {
 }
 
 const PREFIX: &str = "prefix";
-/// Where is looked if nobody says it.
+/// The mount that is listed if the prefix is not a URI.
 const EVERYWHERE: &str = "openbao+kv2://secret/";
 const YAML: &str = "yaml://";
 
-/// What is looked through, and how names begin there. A prefix may end within a part of a path.
+/// Splits the `prefix` parameter into the URI to authorize and the name prefix. It may end in the middle of a
+/// path segment.
 fn below(said: &str) -> Result<(SecretUri, String), Refusal> {
     let whole = if said.contains("://") {
         said.to_owned()

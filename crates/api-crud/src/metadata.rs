@@ -1,4 +1,4 @@
-//! What is said of secrets, and which versions they have: never a value.
+//! Handlers for a secret's metadata, versions and owner. They never return a value.
 
 use super::{
     Answered,
@@ -48,7 +48,7 @@ pub(super) async fn versions(call: Call, query: CrudQuery) -> Answered {
     }))
 }
 
-/// The names of a secret's fields, where they can be told without giving out its value.
+/// Lists a secret's field names. Only for `yaml://`, because elsewhere they count as part of the value.
 pub(super) async fn keys(call: Call, query: CrudQuery) -> Answered {
     let uri = query.whole_uri()?;
     if uri.provider != Provider::Yaml {

@@ -1,5 +1,5 @@
-//! Where URIs lead: a mount of the root namespace is a store, and the rest of a URI's path the name of a secret in it. A mount
-//! may be disabled or moved at another node while a call is on its way: then the call is refused.
+//! Resolves a URI to a KV mount of the root namespace and a secret name in it. If another node disables or
+//! moves the mount while the request runs, the request fails.
 
 use super::{
     errors::Refusal,
@@ -17,13 +17,13 @@ use futures::future::BoxFuture;
 use std::sync::Arc;
 use tokio::time::Instant;
 
-/// The store that a URI leads to.
+/// The store that a URI resolves to, and the preconditions under which that holds.
 #[derive(Clone)]
 pub(super) struct Place {
     pub(super) store: StorePath,
     /// The mounts that the call's URIs resolved to. Empty for `yaml://`, which has none.
     mounts: Vec<ResolvedMount>,
-    /// What has to lie there, where somebody decided about just that.
+    /// Preconditions that each name still refers to the secret that the policy decision point authorized.
     decided: Vec<Precondition>,
 }
 
@@ -67,7 +67,7 @@ impl Place {
         })
     }
 
-    /// The secret that a URI names there.
+    /// The full name of the secret that the URI names in this store.
     pub(super) fn secret(&self, uri: &SecretUri) -> Result<FullName, Refusal> {
         let name = name_in_store(uri);
         if name.is_empty() {
@@ -79,20 +79,20 @@ impl Place {
         Ok(self.store.secret(name))
     }
 
-    /// The same, as long as what somebody decided about lies there.
+    /// Adds the precondition that the name still refers to the authorized secret.
     pub(super) fn decided_about(mut self, standing: Option<Precondition>) -> Self {
         self.decided.extend(standing);
         self
     }
 
-    /// The same, as long as the other place is where it is as well.
+    /// Adds the preconditions of `other`.
     pub(super) fn beside(mut self, other: &Self) -> Self {
         self.decided.extend_from_slice(&other.decided);
         self.mounts.extend_from_slice(&other.mounts);
         self
     }
 
-    /// A caller whose call is done only as long as its URIs lead here.
+    /// Attaches the preconditions to `caller`, so that its commands fail if a URI resolves differently.
     pub(super) fn bind(&self, edge: &Arc<Edge>, mut caller: Caller) -> Caller {
         // Checked first, so that a client is told to retry if both the secret and the mount have changed.
         if !self.decided.is_empty() {
@@ -109,7 +109,8 @@ impl Place {
     }
 }
 
-/// What a URI names within its store. All that `yaml://` names lies in one: there the mount is a part of the name.
+/// The secret name that a URI has in its store. All of `yaml://` is one store, so there the mount is part of
+/// the name.
 pub(super) fn name_in_store(uri: &SecretUri) -> String {
     match uri.provider {
         Provider::Yaml if uri.path.is_empty() => uri.mount.clone(),

@@ -1,17 +1,18 @@
-//! What can be asked of a secret: under which scope of a token, for which purpose as policies call it, and by which of our
-//! own rights.
+//! The operations of the CRUD API, each with its token scope, its name in policies, and the permissions that
+//! it requires.
 
 use conclave_cluster::model::Action;
 use conclave_types::grants::Action as Right;
 
-/// What is asked.
+/// An operation on a secret.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Purpose {
     Read,
     Write,
     Rotate,
     Delete,
-    /// What a move does to its source: policies know it as a deletion, and a token needs nothing that a copy would not.
+    /// The removal of a move's source. Policies see it as a deletion, but the token needs only the scopes of
+    /// a copy.
     MoveAway,
     DestroyVersions,
     Undelete,
@@ -20,7 +21,7 @@ pub(super) enum Purpose {
 }
 
 impl Purpose {
-    /// As policies and records call it.
+    /// The name used in policies and audit entries.
     pub(super) fn as_str(self) -> &'static str {
         match self {
             Self::Read => "read",
@@ -34,7 +35,7 @@ impl Purpose {
         }
     }
 
-    /// The scope that a token needs for it.
+    /// The scope that the token must have.
     pub(super) fn scope(self) -> &'static str {
         match self {
             Self::Read | Self::MoveAway => "secrets.read",
@@ -47,7 +48,8 @@ impl Purpose {
         }
     }
 
-    /// The rights that it needs where no policy decision point decides. Whoever deletes a field writes a version without it.
+    /// The permissions required if there is no policy decision point. Deleting a field writes a new version
+    /// without it.
     pub(super) fn rights(self, is_about_field: bool) -> &'static [Right] {
         match self {
             Self::Read => &[Right::Get],
@@ -59,7 +61,7 @@ impl Purpose {
         }
     }
 
-    /// As what records know it.
+    /// The action in the audit entry.
     pub(super) fn action(self) -> Action {
         match self {
             Self::Read => Action::Get,

@@ -1,4 +1,4 @@
-//! Values: written whole or a field at a time, read, rotated and deleted.
+//! Handlers that write, read, rotate and delete values, either whole or one field at a time.
 
 use super::{
     Answered,
@@ -28,7 +28,7 @@ pub(super) async fn rotate(call: Call, fields: CrudBody) -> Answered {
     ok(put(&call, Purpose::Rotate, &fields).await?)
 }
 
-/// Where values lie that are read as a whole: in the store for development.
+/// Reads from the `yaml://` development store. A whole secret is returned without an envelope.
 pub(super) async fn read_yaml(call: Call, query: CrudQuery) -> Answered {
     let uri = query.uri_to_read()?;
     if uri.provider != Provider::Yaml {
@@ -58,7 +58,7 @@ pub(super) fn ok(answer: Value) -> Answered {
     Ok(Answer::json(StatusCode::OK, &answer))
 }
 
-/// Writes what a body says: a whole secret, or one field of it.
+/// Writes a whole secret, or one field if the URI has a fragment.
 pub(super) async fn put(call: &Call, purpose: Purpose, fields: &CrudBody) -> Result<Value, Refusal> {
     let uri = fields.uri("uri")?;
     let value = fields
@@ -80,7 +80,7 @@ pub(super) async fn put(call: &Call, purpose: Purpose, fields: &CrudBody) -> Res
     Ok(json!({ "uri": uri.to_string(), "version": written.version.version.get() }))
 }
 
-/// Deletes the current version recoverably, destroys all of them, or writes one without a field.
+/// Soft-deletes the current version, destroys all versions, or writes a new version without one field.
 pub(super) async fn remove(call: &Call, uri: &SecretUri, destroy: bool) -> Result<Value, Refusal> {
     let purpose = if destroy {
         Purpose::DestroyVersions
@@ -95,7 +95,7 @@ pub(super) async fn remove(call: &Call, uri: &SecretUri, destroy: bool) -> Resul
     if let Some(key) = &uri.fragment {
         let without = |present: Plaintext| {
             let object = Object::of_value(&present);
-            // Somebody else may have taken it away just now: then there is nothing to do but to say so.
+            // The field may have been removed concurrently; report it as not found.
             let without = object.without(key).ok_or(OperationError::NotFound)?;
             Ok(without.into_value())
         };
@@ -109,7 +109,7 @@ pub(super) async fn remove(call: &Call, uri: &SecretUri, destroy: bool) -> Resul
         let parts = versions.chunks(CHANGED_VERSIONS_MAX);
         changes = parts.map(|part| Change::Destroy(part.to_vec())).collect();
         if changes.is_empty() {
-            // Whether there is such a secret, this tells, and it is recorded.
+            // An empty change still reports whether the secret exists, and is audited.
             changes.push(Change::Destroy(Vec::new()));
         }
     }
@@ -121,7 +121,7 @@ pub(super) async fn remove(call: &Call, uri: &SecretUri, destroy: bool) -> Resul
     Ok(json!({ "uri": uri.to_string() }))
 }
 
-/// Lets a call write where a URI says.
+/// Authorizes a write to the URI.
 pub(super) async fn allow_writing(
     call: &Call,
     purpose: Purpose,
@@ -150,7 +150,7 @@ async fn read_value(call: &Call, uri: &SecretUri) -> Result<(Zeroizing<Vec<u8>>,
     Ok((Zeroizing::new(shown.as_bytes().to_vec()), fetched.version.version))
 }
 
-/// What a body's value stores: an object as it is, anything else as an object with the one field `value`.
+/// Converts a body's `value` to the stored object. A scalar becomes an object with the single field `value`.
 fn whole(value: &str) -> Result<Object, Refusal> {
     if value.starts_with('{') {
         return Ok(Object::parse(value.as_bytes())?);
@@ -164,10 +164,10 @@ fn whole(value: &str) -> Result<Object, Refusal> {
     Ok(Object::parse(b"{}")?.with("value", value))
 }
 
-/// How often a field is written anew because the secret came or went meanwhile.
+/// How often a field write is attempted while the secret is concurrently created or deleted.
 const TRIES: usize = 4;
 
-/// Puts a field into what is there, or makes a secret of it alone where there is nothing to read.
+/// Sets a field in the current version. If there is no readable version, writes one with only this field.
 async fn put_field(call: &Call, allowed: &Allowed, key: &str, value: &str) -> Result<Written, Refusal> {
     let with = |present: Plaintext| Ok(Object::of_value(&present).with(key, value).into_value());
     for _ in 0..TRIES {
@@ -178,7 +178,7 @@ async fn put_field(call: &Call, allowed: &Allowed, key: &str, value: &str) -> Re
         };
         let follows = match missing {
             OperationError::NotFound | OperationError::VersionNotFound => Follows::Nothing,
-            // Deleted or ended: what follows has nothing of it.
+            // The active version is deleted or expired, so the new one inherits no fields.
             OperationError::NotAvailable => {
                 let (operations, deadline) = (&call.edge.operations, call.edge.deadline());
                 let active = operations.versions_of(&allowed.name, deadline).await?.active;
@@ -229,7 +229,7 @@ pub(super) fn stamp(
     }
 }
 
-/// JSON of pieces that have that form already, in a buffer that never moves.
+/// Concatenates JSON fragments into a response. The buffer never reallocates, so no copy escapes zeroization.
 fn json_around(pieces: &[&[u8]]) -> Answer {
     let length = pieces.iter().map(|piece| piece.len()).sum();
     let mut body = Zeroizing::new(Vec::with_capacity(length));

@@ -1,4 +1,4 @@
-//! Copying and moving secrets: the value is given to nobody, and recorded as if it were.
+//! Handlers that copy and move secrets. The value is not returned, but the source is audited as read.
 
 use super::{
     Answered,
@@ -14,7 +14,7 @@ pub(super) async fn copy(call: Call, fields: CrudBody) -> Answered {
     transfer(&call, &fields, false).await
 }
 
-/// The source can be brought back: its current version is only deleted.
+/// Moves a secret. The source's current version is only soft-deleted, so it can be restored.
 pub(super) async fn relocate(call: Call, fields: CrudBody) -> Answered {
     transfer(&call, &fields, true).await
 }

@@ -1,43 +1,44 @@
-//! Canonical secret URIs: `provider[+engine]://mount/path[#fragment][?version=N]`.
+//! The parser of canonical secret URIs: `provider[+engine]://mount/path[#fragment][?version=N]`.
 //!
-//! They are read as their official parser reads them (PyPI's `secrets-sdk`), with its codes, and stricter in three things: a
-//! URI has no other parameter than `version`, that is a version's number, and a path ends without a line break.
+//! It follows the official parser (PyPI's `secrets-sdk`) and uses its error codes, but is stricter in three
+//! ways: `version` is the only parameter, it must be a version number, and a path must not end in a line
+//! break.
 
 use conclave_cluster::model::Version;
 use std::fmt;
 
-/// A URI that keeps the rules.
+/// A valid secret URI.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct SecretUri {
-    /// Where its secret is kept.
+    /// The kind of store.
     pub(super) provider: Provider,
-    /// The first part of the path: which store.
+    /// The first path segment, which selects the store.
     pub(super) mount: String,
-    /// The rest: the secret's name. Empty: the whole store.
+    /// The rest of the path, which is the secret's name. Empty for the whole store.
     pub(super) path: String,
-    /// Which field of the secret is meant; `None`: all of it.
+    /// The field of the secret, or `None` for the whole secret.
     pub(super) fragment: Option<String>,
-    /// Which version; `None`: the active one.
+    /// The version, or `None` for the active one.
     pub(super) version: Option<Version>,
 }
 
 /// What a URI's scheme names.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Provider {
-    /// A store of versioned objects, under one of its two names, with the engine said or not.
+    /// A KV version 2 mount. The scheme is `openbao` or `hashicorp`, with or without `+kv2`.
     Objects { name: &'static str, has_engine: bool },
-    /// The store for development.
+    /// The development store.
     Yaml,
 }
 
-/// Why a URI was refused. Nothing of it is repeated beyond the scheme.
+/// Why a URI was rejected. The message quotes nothing but the scheme.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct UriError {
     pub(super) code: UriCode,
     pub(super) reason: String,
 }
 
-/// As the official parser calls what is wrong.
+/// The official parser's error codes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum UriCode {
     IllegalSegment,
@@ -60,11 +61,10 @@ const PROVIDERS: [(&str, &[&str]); 6] = [
     ("yaml", &[]),
 ];
 
-/// The longest URI: more than any name has.
+/// The maximum length of a URI. It is longer than any valid name.
 const BYTES_MAX: usize = 4096;
 
 impl SecretUri {
-    /// Reads one.
     pub(super) fn parse(text: &str) -> Result<Self, UriError> {
         if text.len() > BYTES_MAX {
             let reason = format!("the URI has more than {BYTES_MAX} bytes");
@@ -86,7 +86,7 @@ impl SecretUri {
         }
         let parameters = parameters(query.unwrap_or_default())?;
         let (mount, path) = parts(path)?;
-        // What the official parser would have refused, it was told by now.
+        // The official parser's checks come first, so that its error codes take precedence.
         let version = version_in(&parameters)?;
         Ok(Self {
             provider: provider?,
@@ -99,8 +99,8 @@ impl SecretUri {
         })
     }
 
-    /// The secret that it names, by the one URI that policies and records know it by: else whoever is denied it under one name
-    /// would ask for it under another.
+    /// The secret's normalized URI, for policies and audit entries. Without normalization, a caller could
+    /// bypass a denial by spelling the URI differently.
     pub(super) fn resource(&self) -> String {
         let provider = match self.provider {
             Provider::Objects { .. } => Provider::Objects {
@@ -113,7 +113,7 @@ impl SecretUri {
         Self { provider, ..whole }.to_string()
     }
 
-    /// The same for the whole secret.
+    /// This URI without its fragment and version.
     pub(super) fn without_fragment(&self) -> Self {
         Self {
             fragment: None,
@@ -122,7 +122,7 @@ impl SecretUri {
         }
     }
 
-    /// That of the whole store for development, which has no mounts.
+    /// The URI of the whole development store, which has no mounts.
     pub(super) fn of_all_yaml() -> Self {
         Self {
             provider: Provider::Yaml,
@@ -133,7 +133,7 @@ impl SecretUri {
         }
     }
 
-    /// The same for another secret of its store.
+    /// The URI of another secret in the same store.
     pub(super) fn beside(&self, path: &str) -> Self {
         Self {
             path: path.to_owned(),
@@ -159,8 +159,8 @@ impl fmt::Display for SecretUri {
 }
 
 impl Provider {
-    /// The outer error is of the scheme. The inner one says that there is such a provider, but not here: what else is wrong
-    /// with the URI is told first.
+    /// Parses a scheme. The outer error means that it is invalid. The inner error means that the provider is
+    /// known but unsupported, and is reported only if the rest of the URI is valid.
     fn named(scheme: &str) -> Result<Result<Self, UriError>, UriError> {
         // In a query a `+` stands for a space.
         let scheme = scheme.to_ascii_lowercase().replace(' ', "+");
@@ -209,7 +209,7 @@ impl UriCode {
         }
     }
 
-    /// As answers have it.
+    /// The code in error responses.
     pub(super) fn as_str(self) -> &'static str {
         match self {
             Self::IllegalSegment => "ILLEGAL_SEGMENT",
@@ -223,7 +223,7 @@ impl UriCode {
     }
 }
 
-/// What a URI's query says: each thing once, and not the mount.
+/// Parses a URI's query. Rejects repeated parameters and `mount`.
 fn parameters(query: &str) -> Result<Vec<(&str, &str)>, UriError> {
     let mut said: Vec<(&str, &str)> = Vec::new();
     for pair in query.split('&').filter(|pair| !pair.is_empty()) {
@@ -240,7 +240,7 @@ fn parameters(query: &str) -> Result<Vec<(&str, &str)>, UriError> {
     Ok(said)
 }
 
-/// The version that the parameters name, which name nothing else.
+/// The `version` parameter. Any other parameter is rejected.
 fn version_in(parameters: &[(&str, &str)]) -> Result<Option<Version>, UriError> {
     let ambiguous = |reason: &str| UriCode::AmbiguousQuery.because(reason);
     let value = match parameters {
@@ -262,7 +262,7 @@ fn version_in(parameters: &[(&str, &str)]) -> Result<Option<Version>, UriError> 
         .ok_or_else(|| ambiguous("a version is a number from 1 to 4294967295"))
 }
 
-/// The mount, and the path within it.
+/// Splits a path into the mount and the path within it.
 fn parts(path: &str) -> Result<(String, String), UriError> {
     let illegal = |reason: &str| UriCode::IllegalSegment.because(reason);
     if path.contains("..") || path.to_ascii_lowercase().contains("%2f") {
