@@ -1,5 +1,5 @@
-//! The audit log, in pages, and its limit. Reading needs `audit`, changing the limit `operate`; the
-//! operations check that, and record it.
+//! Handlers that list the audit log and set its retention. Listing requires `audit` and changing the limit
+//! requires `operate`; the service layer checks and audits both.
 
 use super::{
     call::{Call, Json},
@@ -17,7 +17,7 @@ use conclave_service::mounts::{Engine, Namespace};
 use conclave_types::name::{FullName, SecretName, StorePath};
 use std::collections::BTreeMap;
 
-/// Records in a page unless the request says how many.
+/// The default number of entries per page.
 const DEFAULT_LIMIT: usize = 100;
 
 pub(super) async fn list(call: Call) -> Result<Json<AuditList>, Failure> {
@@ -35,8 +35,8 @@ pub(super) async fn list(call: Call) -> Result<Json<AuditList>, Failure> {
     }))
 }
 
-/// The mounts that canonical URIs name, each by its store: those of objects with versions, in the root namespace, whose path
-/// is one word.
+/// The paths of the mounts that canonical URIs can name, by store: KV version 2 mounts in the root namespace
+/// whose path has one segment.
 async fn mounts_by_store(call: &Call) -> Result<BTreeMap<StorePath, String>, Failure> {
     let (root, deadline) = (Namespace::root(), call.edge.deadline());
     let all = call.edge.mounts.all(&root, deadline).await?;
@@ -108,7 +108,7 @@ pub(super) fn query(request: &AuditListRequest) -> Result<AuditQuery, Failure> {
     })
 }
 
-/// Which accesses are wanted, in the words of policies.
+/// Parses the filter on a policy decision's subject, purpose and effect.
 pub(super) fn access(
     subject: &Option<String>,
     purpose: &Option<String>,
@@ -123,7 +123,7 @@ pub(super) fn access(
     })
 }
 
-/// A secret that is not setec's.
+/// Parses the name of a secret in an explicitly named store.
 fn secret_in(store: &str, name: Option<&str>) -> Result<FullName, Failure> {
     let store = StorePath::of_told(store).map_err(|error| invalid("store", &error.to_string()))?;
     let name = name.ok_or_else(|| invalid("store", "goes with `secret`"))?;

@@ -1,4 +1,4 @@
-//! The whole state as a file, made while it is sent. Needs `operate` and is recorded.
+//! The backup handler. It streams the whole state as one file, requires `operate`, and is audited.
 
 use super::{call::Call, errors::Failure};
 use conclave_api::Answer;

@@ -1,5 +1,5 @@
-//! A call whose caller is known and within its limits, and whose body was read, in this order. The right to what it asks
-//! for is checked after that, where its use is recorded.
+//! The request extractor of the native API. It authenticates the caller, applies its limits, and then reads
+//! the body. Authorization happens later, in the service layer, where it is audited.
 
 use super::errors::Failure;
 use axum::{
@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use std::{sync::Arc, time::Duration};
 use zeroize::Zeroizing;
 
-/// The call.
+/// An authenticated request with its body.
 pub(super) struct Call {
     pub(super) edge: Arc<Edge>,
     pub(super) caller: Caller,
@@ -24,13 +24,13 @@ pub(super) struct Call {
     body: Zeroizing<Vec<u8>>,
 }
 
-/// One that is served also while this node may not know of revocations.
+/// A request that is served even while this node is partitioned and may have missed certificate revocations.
 pub(super) struct ThoughCutOff(pub(super) Call);
 
-/// A message as an answer.
+/// A JSON response.
 pub(super) struct Json<T>(pub(super) T);
 
-/// The longest time that an operation of the cluster may be waited for.
+/// The longest timeout that a request may set for a cluster operation.
 const LONGEST_TIMEOUT: Duration = Duration::from_secs(60 * 60);
 
 impl FromRequest<Arc<Edge>> for Call {
@@ -76,13 +76,13 @@ impl Call {
         })
     }
 
-    /// Reads the body.
+    /// Parses the body.
     pub(super) fn message<'m, T: Deserialize<'m>>(&'m self) -> Result<T, Failure> {
         read_message(&self.body)
     }
 }
 
-/// How long an operation of the cluster may take.
+/// The timeout of a cluster operation.
 pub(super) fn patience(timeout_ms: Option<u64>, default: Duration) -> Duration {
     timeout_ms
         .map_or(default, Duration::from_millis)
@@ -94,26 +94,26 @@ fn action(arrival: &Arrival) -> Action {
     action.expect("only how the node stands is told to whoever asks")
 }
 
-/// Reads a message. An empty body is an empty object.
+/// Parses a JSON message. An empty body counts as an empty object.
 pub(super) fn read_message<'m, T: Deserialize<'m>>(body: &'m [u8]) -> Result<T, Failure> {
     let body = match body.trim_ascii_start().first() {
         None => b"{}",
         Some(b'{') => body,
-        // serde would take an array for an object without its names.
+        // serde would accept an array as a struct with positional fields.
         Some(_) => {
             let message = "invalid request: the body must be a JSON object";
             return Err(Failure::new(ErrorCode::InvalidRequest, message));
         }
     };
     serde_json::from_slice(body).map_err(|error| {
-        // The name of an unknown field may be long.
+        // Truncate, because the error quotes the name of an unknown field, which may be long.
         let reason = without_value(&error.to_string());
         let message: String = format!("invalid request: {reason}").chars().take(300).collect();
         Failure::new(ErrorCode::InvalidRequest, message)
     })
 }
 
-/// A message of serde without the value that it quotes, which may be a secret in the wrong field.
+/// Removes the quoted value from a serde error, because it may be a secret in the wrong field.
 fn without_value(message: &str) -> String {
     let quotes_value = ["invalid type: ", "invalid value: ", "unknown variant "];
     if !quotes_value.iter().any(|start| message.starts_with(start)) {

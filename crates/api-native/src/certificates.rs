@@ -1,4 +1,4 @@
-//! Certificates: which are revoked, which callers and nodes showed, revoking one, and who signs those of machines.
+//! Handlers that list revoked and recently seen certificates, revoke a certificate, and rotate the device CA.
 
 use super::{
     call::{Call, Json, ThoughCutOff},
@@ -65,12 +65,12 @@ pub(super) async fn rotate(call: Call) -> Result<Json<AuthorityRotated>, Failure
     }))
 }
 
-/// The certificate that a request is about.
+/// The certificate that a revocation request names.
 struct Meant {
     fingerprint: Fingerprint,
-    /// Whom it names, where it was given.
+    /// Its subject, if the request contains the certificate.
     name: Option<String>,
-    /// The certificate with what else the file holds, where it was given.
+    /// The certificate and the rest of its PEM file. Empty if the request has only a fingerprint.
     chain: Vec<CertificateDer<'static>>,
 }
 
@@ -111,7 +111,7 @@ impl Meant {
     }
 }
 
-/// What is revoked and what was shown, each certificate once.
+/// Merges the revoked and the seen certificates into one list without duplicates.
 fn known(revoked: &[Revoked], shown: &BTreeMap<Fingerprint, ShownCertificate>) -> Vec<KnownCertificate> {
     let by_start: BTreeMap<_, _> = shown
         .iter()

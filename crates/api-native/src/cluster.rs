@@ -1,4 +1,5 @@
-//! Members and their changes, leadership, verification. Each needs `operate` and is recorded.
+//! Handlers for cluster membership, leadership transfer and verification. Each requires `operate` and is
+//! audited.
 
 use super::{
     call::{Call, Json, ThoughCutOff, patience},
@@ -14,9 +15,9 @@ use conclave_raft::identity::RaftId;
 use conclave_service::operator::Members;
 use std::time::Duration;
 
-/// How long changes are waited for unless the request says.
+/// The default timeout of a membership change or leadership transfer.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(60);
-/// How long a verification is waited for unless the request says.
+/// The default timeout of a verification.
 const VERIFY_TIMEOUT: Duration = Duration::from_secs(60 * 60);
 
 type Changed = Result<Json<MemberChanged>, Failure>;
@@ -117,9 +118,9 @@ fn changed(id: RaftId) -> Json<MemberChanged> {
     Json(MemberChanged { id: id.0 })
 }
 
-/// Nodes scan at indexes of their own, so that running digests cannot be compared across nodes
-/// here; that the nodes' running digests agree at common indexes is compared all the time, and a
-/// node that differs halts. What is proven here is that each node's disk holds what it applied.
+/// Summarizes a verification, which checks that each node's disk matches what the node applied. Nodes scan at
+/// different log indexes, so their digests generally cannot be compared here. They are compared continuously
+/// elsewhere, and a node that differs halts (rule 9).
 fn verdict(verification: node::Verification) -> Verification {
     let nodes: Vec<NodeVerification> = verification
         .nodes

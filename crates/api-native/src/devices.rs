@@ -1,4 +1,4 @@
-//! Machines that joined, for those who operate the cluster.
+//! Handlers with which operators list, approve and delete devices.
 
 use super::{
     call::{Call, Json},
@@ -13,7 +13,7 @@ use conclave_service::{
 };
 use tokio::time::Instant;
 
-/// So many are listed at once.
+/// The maximum number of devices per page.
 const LISTED_MAX: usize = 1_000;
 
 pub(super) async fn list(call: Call) -> Result<Json<DeviceList>, Failure> {
@@ -53,7 +53,7 @@ pub(super) async fn delete(call: Call) -> Result<Json<DeviceEntry>, Failure> {
     .await
 }
 
-/// The machine of this id or name, once something was done with it.
+/// Applies `change` to the device with this ID or name, and returns the changed device.
 async fn changed(
     call: &Call,
     id_or_name: &str,

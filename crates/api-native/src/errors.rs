@@ -1,4 +1,4 @@
-//! Which code and status each failure has.
+//! The native API's errors, and their mapping to error codes and HTTP statuses.
 
 use axum::response::{IntoResponse, Response};
 use conclave_api::{Answer, admission::NotAdmitted, retry};
@@ -12,7 +12,7 @@ use std::time::Duration;
 
 const LOG_TARGET: &str = "conclave::api::conclave::errors";
 
-/// An answer that is no success.
+/// An error response of the native API.
 #[derive(Debug)]
 pub(super) struct Failure {
     pub(super) code: ErrorCode,
@@ -33,7 +33,7 @@ impl Failure {
         }
     }
 
-    /// Of something that is no secret: `machine`, say.
+    /// Rewords a not-found error for something other than a secret, such as a key.
     pub(super) fn about(self, what: &str) -> Self {
         match self.code {
             ErrorCode::NotFound => Self::new(self.code, format!("no such {what}")),
@@ -41,7 +41,7 @@ impl Failure {
         }
     }
 
-    /// If it is one after which callers try again at all.
+    /// Sets `Retry-After`, but only if the error is retryable.
     fn retried_after(self, after: Duration) -> Self {
         Self {
             retry_after: self.retry_after.map(|_| after),
@@ -69,7 +69,7 @@ impl IntoResponse for Failure {
     }
 }
 
-/// Refuses what never came to a route.
+/// The response for a request that was rejected before it reached a handler.
 pub(super) fn refuse(status: StatusCode, message: &str) -> Answer {
     let code = match status {
         StatusCode::MISDIRECTED_REQUEST => ErrorCode::UnknownHost,
@@ -160,7 +160,7 @@ impl From<SealedReason> for Failure {
     }
 }
 
-/// A key file that a caller named.
+/// The caller named the key file, so its errors are invalid requests.
 impl From<KeyFileError> for Failure {
     fn from(error: KeyFileError) -> Self {
         Self::new(ErrorCode::InvalidRequest, error.to_string())

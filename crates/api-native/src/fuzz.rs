@@ -1,4 +1,4 @@
-//! Any bytes in place of a body and a cursor.
+//! Fuzz test of the parsers for request bodies and audit cursors.
 
 use super::{audit, call::read_message};
 use conclave_api::base64_value;

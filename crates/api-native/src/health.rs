@@ -1,4 +1,4 @@
-//! How a node stands, for load balancers, by whichever method they ask: HAProxy does by OPTIONS.
+//! The health check for load balancers. It also accepts OPTIONS, which HAProxy uses.
 
 use axum::extract::State;
 use conclave_api::{Answer, Edge};
@@ -9,10 +9,11 @@ use conclave_seal::SealedReason;
 use hyper::{Method, StatusCode, Uri};
 use std::sync::Arc;
 
-/// How it may be asked for.
+/// The HTTP methods of a health check.
 const METHODS: [Method; 3] = [Method::GET, Method::HEAD, Method::OPTIONS];
 
-/// The status tells the states apart. Whoever has to know when the next node may stop wants one that votes.
+/// Reports the node's state, each with its own HTTP status. With `voter=true` a learner is unhealthy, so that
+/// a rolling restart waits until the node votes.
 pub(super) async fn show(State(edge): State<Arc<Edge>>, uri: Uri) -> Answer {
     let state = state(&edge);
     let is_learner = edge.cluster.status().borrow().raft.role == Role::Learner;
@@ -28,8 +29,8 @@ fn wants_voter(uri: &Uri) -> bool {
     pairs.any(|pair| pair == "voter=true")
 }
 
-/// At the root, which load balancers check unless they are told a path. These often take nothing but 200 for healthy,
-/// so each node that serves says that. `None`: the request is none for how a node stands.
+/// The health check at `/`, which load balancers probe by default. Many accept only 200, so every healthy
+/// node returns that. `None` if the method is not one of a health check.
 pub fn answer_at_root(edge: &Edge, method: &Method) -> Option<Answer> {
     let state = state(edge);
     let answer = || Answer::json(plain(status_of(state)), &Health { state });
@@ -53,7 +54,7 @@ fn state(edge: &Edge) -> HealthState {
     state_of(&edge.cluster.status().borrow(), without_keys.as_ref())
 }
 
-/// `without_keys`: why the node has none.
+/// `without_keys` is the reason why the node is sealed, if it is.
 fn state_of(status: &ClusterStatus, without_keys: Option<&SealedReason>) -> HealthState {
     let raft = &status.raft;
     if raft.halted.is_some() {
@@ -182,7 +183,7 @@ mod tests {
             (SealedReason::SealKey("no such file".into()), HealthState::Sealed),
             (SealedReason::KeyringGone, HealthState::Sealed),
         ] {
-            // Also where a leader is known: a learner that is sent a large state serves nobody meanwhile.
+            // Also if a leader is known: a learner cannot serve while it receives a large snapshot.
             for status in [status(Role::Unformed, None), status(Role::Learner, Some(1))] {
                 assert_eq!(state_of(&status, Some(&reason)), expected, "{reason}");
             }

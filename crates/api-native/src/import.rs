@@ -1,4 +1,4 @@
-//! Secrets of other servers, with their versions, numbers and states.
+//! The handler that imports a secret from another server, with its versions, version numbers and states.
 
 use super::{
     audit::invalid,
@@ -37,7 +37,7 @@ pub(super) async fn secret(call: Call) -> Result<Json<SecretImported>, Failure> 
     }
     let name = SecretName::new(request.secret.as_str());
     let name = name.map_err(|error| invalid("secret", &error.to_string()))?;
-    // With its length, so that none is the beginning of another.
+    // The length prefix keeps one source from being a prefix of another.
     let source = format!("{}:{}", request.source.len(), request.source);
     let there = ImportedSecret {
         active: request.active.map(number).transpose()?,

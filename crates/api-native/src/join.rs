@@ -1,5 +1,6 @@
-//! Machines that join: each shows a key that somebody made for it, and gets a certificate for a key pair that it keeps for
-//! itself. Nobody is identified before that, so an address may be wrong about keys only so often, and a request is small.
+//! Handlers for device enrollment and certificate renewal. A device presents an auth key and a certificate
+//! request, and keeps its private key. Enrollment is unauthenticated, so failed attempts are rate-limited per
+//! address and the body limit is small.
 
 use super::{
     call::{Call, Json, read_message},
@@ -30,7 +31,7 @@ use hyper::StatusCode;
 use std::sync::Arc;
 use zeroize::Zeroizing;
 
-/// A request of whoever calls from an address.
+/// An unauthenticated request.
 pub(super) struct Anybody {
     edge: Arc<Edge>,
     parts: Parts,
@@ -38,10 +39,11 @@ pub(super) struct Anybody {
     body: Zeroizing<Vec<u8>>,
 }
 
-/// A call of a machine that joined. One that waits for its approval hears so: it is to try again.
+/// A request from an enrolled device. A device that awaits approval gets an error that tells it so, and can
+/// retry.
 pub(super) struct OfMachine(Call);
 
-/// A key, a certificate request and a name have a tenth of that.
+/// The body limit of an unauthenticated request: about ten times the size of a key, a CSR and a name.
 const LARGEST_BYTES: usize = 16 << 10;
 
 impl FromRequest<Arc<Edge>> for Anybody {
@@ -80,7 +82,8 @@ impl FromRequest<Arc<Edge>> for OfMachine {
     }
 }
 
-/// What the nodes are known by. No secret: whoever was told its digest can tell it from a stranger's.
+/// Returns the CA certificates that verify the nodes. They are public; a device checks them against a digest
+/// that it was given.
 pub(super) async fn authorities(State(edge): State<Arc<Edge>>, _: Anybody) -> Json<Authorities> {
     Json(Authorities {
         authorities: edge.api_authorities.by_pem(),
@@ -115,7 +118,7 @@ pub(super) async fn join(call: Anybody) -> Result<Answer, Failure> {
         }
         Err(NotJoined::Key) => {
             edge.guesses.count(from);
-            // It is logged and counted there.
+            // Called only to log and count the failure.
             let unknown = Err(Unidentified::TokenUnknown);
             let _ = admission::admit_as(edge, parts, unknown, Dialect::Conclave, Action::Login);
             Err(Failure::new(ErrorCode::UnknownKey, why_unusable(&request.key)))
@@ -139,7 +142,7 @@ pub(super) async fn join(call: Anybody) -> Result<Answer, Failure> {
     }
 }
 
-/// The next certificate of the machine that calls by its present one.
+/// Issues a new certificate to the device that authenticates with its current one.
 pub(super) async fn renew(OfMachine(call): OfMachine) -> Result<Json<MachineCertificate>, Failure> {
     let request: Renew = call.message()?;
     let public_key = requested(&request.csr)?;
@@ -148,7 +151,8 @@ pub(super) async fn renew(OfMachine(call): OfMachine) -> Result<Json<MachineCert
     Ok(Json(written(&call.edge, renewing.await?)))
 }
 
-/// Who calls. Nothing is recorded of that: a machine asks it to stay known.
+/// Returns the calling device's record and the API's CAs. Not audited, because devices poll it to check their
+/// enrollment.
 pub(super) async fn own_device(OfMachine(call): OfMachine) -> Result<Json<OwnDevice>, Failure> {
     let id = call.caller.principal.name();
     let device = call.edge.devices.own(id, call.edge.deadline()).await?;
@@ -161,8 +165,8 @@ pub(super) async fn own_device(OfMachine(call): OfMachine) -> Result<Json<OwnDev
     }))
 }
 
-/// Whether the machine that is not known only lacks its approval. Anybody can show a made-up certificate, so this is a guess
-/// as well.
+/// Whether the rejected device only lacks approval. Anyone can present a forged certificate, so a negative
+/// result counts as a failed authentication attempt.
 async fn is_unapproved(edge: &Edge, arrival: &Arrival) -> Result<bool, OperationError> {
     let (connection, devices) = (&arrival.connection, &edge.devices);
     let Some(shown) = &connection.certificate else {

@@ -1,4 +1,4 @@
-//! Keys of other APIs, for those who operate the cluster.
+//! Handlers with which operators list, create and delete the keys of the Scaleway and Tailscale APIs.
 
 use super::{
     call::{Call, Json},
@@ -51,7 +51,7 @@ pub(super) async fn create_scaleway(call: Call) -> Result<Json<ScalewayKey>, Fai
     }))
 }
 
-/// One that enrols machines.
+/// Creates an auth key, which enrolls devices.
 pub(super) async fn create_auth(call: Call) -> Result<Json<MadeKey>, Failure> {
     let request: CreateAuthKey = call.message()?;
     let allows = Allowed::Machines(EnrolsMachines {
@@ -63,7 +63,7 @@ pub(super) async fn create_auth(call: Call) -> Result<Json<MadeKey>, Failure> {
     create(&call, allows, (request.description, request.ttl_ms)).await
 }
 
-/// One that people and programs call with.
+/// Creates an API key, with which users and applications authenticate.
 pub(super) async fn create_api(call: Call) -> Result<Json<MadeKey>, Failure> {
     let request: CreateApiKey = call.message()?;
     if request.scopes.is_empty() {

@@ -1,30 +1,29 @@
-//! Conclave's own API, under `/conclave/v1`: health, status, audit, cluster, backups and seal. JSON.
+//! The native JSON API under `/conclave/v1`: health, status, audit log, cluster, backups and seal.
 //!
-//! | file       | idea                                                             |
-//! |------------|------------------------------------------------------------------|
-//! | `messages` | the messages, shared with the client                              |
-//! | `call`     | who calls and with what, before anything is done                  |
-//! | `pages`    | what pages of other origins may do                                |
-//! | `health`   | how a node stands, for load balancers                             |
-//! | `status`   | everything about a node                                           |
-//! | `audit`    | the audit log, in pages                                           |
-//! | `proofs`   | checkpoints, and records with their proofs                        |
-//! | `streams`  | audit records and changes of secrets, as they happen              |
-//! | `cluster`  | members and their changes, leadership, verification               |
-//! | `backup`   | the whole state, as a file                                        |
-//! | `seal`     | the seal                                                          |
-//! | `secrets`  | adding an inactive version; deleting a secret                     |
-//! | `import`   | secrets of other servers                                          |
-//! | `certificates` | which are revoked, and revoking one                           |
-//! | `mounts`   | mounts of Vault's API that were taken away                        |
-//! | `vault`    | the first token of Vault's API                                    |
-//! | `keys`     | keys of other APIs                                                |
-//! | `devices`  | machines that joined, for those who operate the cluster           |
-//! | `join`     | machines that join with a key, and stay                           |
-//! | `errors`   | which code and status each failure has                            |
+//! | module | purpose |
+//! |---|---|
+//! | `call` | authenticating a request and reading its body |
+//! | `cors` | cross-origin requests from browsers |
+//! | `health` | the health check for load balancers |
+//! | `status` | a node's detailed status |
+//! | `audit` | listing the audit log and setting its retention |
+//! | `proofs` | audit checkpoints, and entries with their proofs |
+//! | `streams` | live streams of audit entries and secret changes |
+//! | `cluster` | membership, leadership transfer and verification |
+//! | `backup` | downloading a backup |
+//! | `seal` | seal status and key rotation |
+//! | `secrets` | adding an inactive version; deleting a secret |
+//! | `import` | importing secrets from other servers |
+//! | `certificates` | listing and revoking certificates |
+//! | `mounts` | restoring disabled mounts |
+//! | `vault` | creating a Vault root token |
+//! | `keys` | keys of the Scaleway and Tailscale APIs |
+//! | `devices` | managing devices |
+//! | `join` | device enrollment and certificate renewal |
+//! | `errors` | error codes and statuses |
 //!
-//! Without a grant only health answers. Everything else needs a right, mostly `audit` or `operate`, and
-//! its use is recorded.
+//! The wire types are in `conclave-proto`. Health and device enrollment need no grant. The other routes
+//! mostly require `audit` or `operate`, and their use is audited.
 //!
 //! May depend on `conclave-api` and the crates below it, never on another API.
 
@@ -68,7 +67,7 @@ use std::sync::Arc;
 
 type Methods = MethodRouter<Arc<Edge>>;
 
-/// Its routes.
+/// The routes of the native API.
 pub fn router() -> Router<Arc<Edge>> {
     let (audited, changed) = (Streamed::Audit.action(), Streamed::Changes.action());
     let health = routing::get(health::show).options(health::show);
@@ -133,7 +132,7 @@ fn post<H: Handler<T, Arc<Edge>>, T: 'static>(handler: H) -> Methods {
     taking("POST", routing::post(handler))
 }
 
-/// As [`get`], and pages of other origins may read it.
+/// Like [`get`], but allowed origins may read the response.
 fn for_pages<H: Handler<T, Arc<Edge>>, T: 'static>(handler: H) -> Methods {
     pages::may_read(only("GET", routing::get(handler)))
 }
@@ -142,8 +141,8 @@ fn taking(allowed: &'static str, methods: Methods) -> Methods {
     pages::may_not(only(allowed, methods))
 }
 
-/// Says which methods there are to whoever comes with another. HEAD is none where it is not named: what it would ask for
-/// is recorded, and some of it is long.
+/// Responds to other methods with 405 and `Allow`. HEAD is rejected unless it is listed, because it would run
+/// the GET handler, which is audited and may take long.
 fn only(allowed: &'static str, methods: Methods) -> Methods {
     let refuse = move |uri: Uri, method: Method| async move { not_allowed(allowed, &uri, &method) };
     let methods = if allowed.contains("HEAD") {

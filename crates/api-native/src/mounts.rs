@@ -1,4 +1,4 @@
-//! Mounts of Vault's API that were taken away, and bringing them back.
+//! Handlers that list and restore disabled Vault mounts.
 
 use super::{
     call::{Call, Json},
@@ -17,7 +17,7 @@ pub(super) async fn removed(call: Call) -> Result<Json<RemovedMounts>, Failure> 
 pub(super) async fn restore(call: Call) -> Result<Json<RemovedMount>, Failure> {
     let request: RestoreMount = call.message()?;
     let (mounts, deadline) = (&call.edge.mounts, call.edge.deadline());
-    // No accessor has a slash.
+    // Without a slash the argument may be an accessor.
     if !request.mount.contains('/') {
         match mounts.restore(&call.caller, &request.mount, deadline).await {
             Err(OperationError::NotFound) => {}
@@ -30,7 +30,7 @@ pub(super) async fn restore(call: Call) -> Result<Json<RemovedMount>, Failure> {
         let message = "no such mount can be restored; `conclave mount removed` lists them";
         Failure::new(ErrorCode::NotFound, message)
     };
-    // Of several that lay there the latest is meant.
+    // If several mounts had this path, restore the latest.
     let accessor = &found.first().ok_or_else(missing)?.mount.accessor;
     let restored = mounts.restore(&call.caller, accessor, deadline).await?;
     Ok(Json(shown(&restored)))

@@ -1,5 +1,5 @@
-//! What pages of other origins may do, if these are let in: read streams, and nothing else. They could not read the
-//! answer to anything else, but would have it done with the certificate of whoever looks at them.
+//! CORS for the native API. Pages from allowed origins may read streams and nothing else. A page could not
+//! read other responses, but its request would still run with the browser user's client certificate.
 
 use super::errors::Failure;
 use axum::{
@@ -13,12 +13,12 @@ use conclave_proto::messages::ErrorCode;
 use hyper::header::{ACCESS_CONTROL_ALLOW_CREDENTIALS, ACCESS_CONTROL_ALLOW_ORIGIN, HeaderValue, ORIGIN};
 use std::sync::Arc;
 
-/// A route that they may not ask.
+/// Rejects cross-origin requests to a route.
 pub(super) fn may_not(methods: MethodRouter<Arc<Edge>>) -> MethodRouter<Arc<Edge>> {
     methods.layer(from_fn(refused))
 }
 
-/// A route whose answers they may read.
+/// Lets allowed origins read a route's responses.
 pub(super) fn may_read(methods: MethodRouter<Arc<Edge>>) -> MethodRouter<Arc<Edge>> {
     methods.layer(from_fn(readable))
 }
@@ -31,8 +31,8 @@ async fn refused(request: Request, next: Next) -> Result<Response, Failure> {
     Ok(next.run(request).await)
 }
 
-/// A browser asks with its user's certificate. The entrance has let the origin in. Nobody stores the answer, so it need
-/// not say that it varies.
+/// Adds the CORS headers, with credentials because the browser sends its user's certificate. The server has
+/// already checked the origin. The response is never cached, so it needs no `Vary`.
 async fn readable(request: Request, next: Next) -> Response {
     let origin = request.headers().get(ORIGIN).cloned();
     let mut response = next.run(request).await;

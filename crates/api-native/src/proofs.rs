@@ -1,7 +1,8 @@
-//! What proves the audit: the keys that sign it, checkpoints, and records with their proofs. All need `audit`.
+//! Handlers for verifying the audit log: signing keys, checkpoints, and entries with their proofs. All
+//! require `audit`.
 //!
-//! Checkpoints and the tree are also there as C2SP's tlog-tiles has them, below `/conclave/v1/audit`. Its entry
-//! bundles are not: an entry is what a leaf is the hash of, and says when which place was used.
+//! Checkpoints and hash tiles are also served in the C2SP tlog-tiles layout under `/conclave/v1/audit`. Entry
+//! bundles are not, because a leaf's preimage reveals when each name key was used.
 
 use super::{
     audit::{cursor, secret_named},
@@ -52,7 +53,7 @@ pub(super) async fn checkpoint(call: Call) -> Result<Json<AuditCheckpoint>, Fail
     }))
 }
 
-/// A new checkpoint, bare.
+/// Returns a new checkpoint as a plain signed note.
 pub(super) async fn note(call: Call) -> Result<Answer, Failure> {
     let operations = &call.edge.operations;
     let made = operations
@@ -61,7 +62,7 @@ pub(super) async fn note(call: Call) -> Result<Answer, Failure> {
     Ok(Answer::text(StatusCode::OK, made.note.trim_end()))
 }
 
-/// The tile at the request's path.
+/// Returns the hash tile that the request's path names.
 pub(super) async fn tile(uri: Uri, call: Call) -> Result<Answer, Failure> {
     let path = uri.path();
     let none = || {

@@ -1,4 +1,4 @@
-//! The seal. Each route needs `operate` and is recorded.
+//! Handlers for seal status, key rotation and rekeying. Each requires `operate` and is audited.
 
 use super::{
     call::{Call, Json, ThoughCutOff},
@@ -47,9 +47,10 @@ pub(super) async fn rekey(call: Call) -> Answered {
     Ok(Json(shown(standing)))
 }
 
-/// Why a node has no keys open, as its status tells it: what it waits for, or else what is wrong with its seal key.
+/// The seal fields of a node's status. A sealed node reports either what it waits for or what is wrong with
+/// its seal key.
 pub(super) struct WithoutKeys {
-    /// It has none. Programs wait for the end of this before they begin.
+    /// True in both cases. Clients wait for this to clear before they start.
     pub(super) sealed: bool,
     pub(super) reason: Option<String>,
     pub(super) waits_for: Option<String>,
@@ -65,7 +66,7 @@ impl WithoutKeys {
         Self {
             sealed,
             reason,
-            // Whoever is in no cluster knows best what for.
+            // If the node is in no cluster yet, Raft has the more specific reason.
             waits_for: raft.waits_for.clone().or(awaited),
         }
     }

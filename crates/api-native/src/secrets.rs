@@ -1,4 +1,5 @@
-//! What setec's API cannot express: adding a version without activating it, and whether a deletion found a secret.
+//! Handlers for what setec's API cannot express: adding a version without activating it, and reporting
+//! whether a deletion found the secret.
 
 use super::{
     audit::invalid,

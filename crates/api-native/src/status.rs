@@ -1,4 +1,4 @@
-//! Everything about a node.
+//! The handler for a node's detailed status.
 
 use super::{
     call::{Json, ThoughCutOff},
@@ -25,7 +25,7 @@ fn status(edge: &Edge) -> Status {
     let status = edge.cluster.present_status();
     let seal = edge.sealer.status().borrow().clone();
     let grants = edge.grants.status();
-    // Damage is found, and told, by the node itself.
+    // Read errors are ignored here, because the node detects and reports corruption itself.
     let view = edge.cluster.view();
     let room = AuditRoom::of(&view).unwrap_or_default();
     let keeping = view.audit_keeping().unwrap_or_default().unwrap_or_default();

@@ -1,5 +1,5 @@
-//! The streams of audit records and of changes, as server-sent events. The operations check the right to
-//! them, and record that they are opened and closed.
+//! Handlers that stream audit entries and secret changes as server-sent events. The service layer authorizes
+//! a stream and audits its opening and closing.
 
 use super::{
     audit::{access, invalid},
@@ -19,7 +19,7 @@ use conclave_types::{
 };
 use hyper::{HeaderMap, StatusCode, Uri, header::HeaderValue};
 
-/// Where an `EventSource` says what it saw last.
+/// The header in which a reconnecting `EventSource` sends the last ID that it received.
 const LAST_EVENT_ID: &str = "last-event-id";
 
 pub(super) async fn audit(uri: Uri, headers: HeaderMap, call: Call) -> Result<Answer, Failure> {
@@ -52,8 +52,8 @@ async fn open(streamed: Streamed, uri: &Uri, headers: &HeaderMap, call: Call) ->
     ))
 }
 
-/// Whether a stream that a client comes back to has ended for good. An `EventSource` comes back for ever, wherever a
-/// connection ends, until it is told 204; nothing of that is worth a record.
+/// Whether the stream that a client resumes has ended permanently. An `EventSource` reconnects until it gets
+/// a 204, and such a request is not audited.
 fn is_over(call: &Call, filter: &Filter, beginning: Beginning) -> bool {
     filter.streamed.is_allowed(&call.caller.grants)
         && filter
@@ -63,7 +63,7 @@ fn is_over(call: &Call, filter: &Filter, beginning: Beginning) -> bool {
 
 fn filter(streamed: Streamed, request: &StreamRequest) -> Result<Filter, Failure> {
     if streamed == Streamed::Changes {
-        // They would tell who made a change.
+        // These parameters would reveal who made a change.
         for (parameter, given) in [
             ("outcome", &request.outcome),
             ("principal", &request.principal),
@@ -107,7 +107,7 @@ fn filter(streamed: Streamed, request: &StreamRequest) -> Result<Filter, Failure
     })
 }
 
-/// A client that lost its stream asks for the same again, with what it saw last in a header.
+/// Where the stream starts. A reconnecting client repeats its query, so `Last-Event-ID` takes precedence.
 fn beginning(request: &StreamRequest, headers: &HeaderMap) -> Result<Beginning, Failure> {
     if let Some(last) = last_event_id(headers) {
         let number = last.to_str().ok().and_then(|last| last.parse().ok());

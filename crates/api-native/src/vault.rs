@@ -1,5 +1,5 @@
-//! What Vault's API needs from those who operate the cluster. Its own callers are known by tokens, and there has to be a
-//! first one.
+//! The handler that creates a Vault root token. The Vault API authenticates by token, so an operator gets the
+//! first one here.
 
 use super::{
     call::{Call, Json},
