@@ -1,4 +1,5 @@
-//! Handing out a version's data. It is recorded, and counted where a version can be read only so often, before it leaves.
+//! The `access` handlers, which return a version's data. The read is audited, and counted against the
+//! version's read limit, before the data is returned.
 
 use super::{
     Answered,
@@ -22,7 +23,7 @@ use hyper::StatusCode;
 use serde::Serialize;
 use zeroize::Zeroizing;
 
-/// A version's data, with the fields and in the order of the real service's recorded answers.
+/// The access response. Its fields and their order match recorded responses of Scaleway's service.
 #[derive(Serialize)]
 struct Accessed<'a> {
     secret_id: Uuid,
@@ -79,7 +80,7 @@ fn shown(fetched: &Fetched, value: &Plaintext) -> Answer {
     Answer::json_bytes(StatusCode::OK, plaintext::json(&accessed))
 }
 
-/// Why a version that is there gives nothing.
+/// The error for a version that exists but cannot be read.
 fn refusal(unavailable: Option<Unavailable>) -> Refusal {
     let (precondition, help) = match unavailable {
         Some(Unavailable::Expired { since_ms }) => return Refusal::Expired { since_ms },

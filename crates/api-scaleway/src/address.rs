@@ -1,4 +1,5 @@
-//! Which secret or version a path names. A secret's UUID is its id, whichever API made it.
+//! Extractors for the secret ID and revision in a request's path. A secret's UUID is its ID, whichever API
+//! created it.
 
 use super::{argument::Reason, errors::Refusal, path_segments::decoded, place::Place, revision};
 use axum::extract::FromRequestParts;
@@ -9,23 +10,23 @@ use conclave_types::name::Uuid;
 use hyper::http::request::Parts;
 use std::sync::Arc;
 
-/// The secret that a path names.
+/// The secret ID in the path.
 #[derive(Clone, Copy)]
 pub(super) struct OfSecret(pub(super) SecretId);
 
-/// The version that a path names.
+/// The secret ID and revision in the path.
 #[derive(Clone, Copy)]
 pub(super) struct OfVersion {
     pub(super) secret: OfSecret,
     pub(super) which: Which,
 }
 
-/// The version that a path names whose secret stands elsewhere.
+/// The revision in the path, for routes that name the secret in the query.
 #[derive(Clone, Copy)]
 pub(super) struct Revision(pub(super) Which);
 
 impl OfSecret {
-    /// For operations: it has to lie where the caller's key and the region lead.
+    /// The target of an operation. The secret must be in the store of the caller's project and region.
     pub(super) fn at(self, place: &Place) -> Target<'_> {
         Target::Id {
             secret: self.0,

@@ -1,5 +1,5 @@
-//! Secrets and versions as they are shown: always all fields, in the real service's order, and `null` where there is
-//! nothing to say.
+//! The JSON responses for secrets and versions. They always have all fields, in the same order as Scaleway's,
+//! with `null` for absent values.
 
 use super::{
     ephemeral::{EphemeralPolicy, EphemeralProperties},
@@ -15,7 +15,7 @@ use hyper::StatusCode;
 use serde::Serialize;
 use std::sync::Arc;
 
-/// What is known of a secret, whichever way it was found.
+/// The facts about a secret that a response needs, from either a lookup or a listing.
 pub(super) struct Known<'a> {
     pub(super) secret: SecretId,
     pub(super) name: &'a SecretName,
@@ -30,7 +30,7 @@ pub(super) struct Known<'a> {
     pub(super) used_by: &'a [String],
 }
 
-/// A secret.
+/// A secret in a response.
 #[derive(Serialize)]
 pub(super) struct Secret<'a> {
     id: Uuid,
@@ -54,7 +54,7 @@ pub(super) struct Secret<'a> {
     region: Arc<str>,
 }
 
-/// A version.
+/// A version in a response.
 #[derive(Serialize)]
 pub(super) struct Version<'a> {
     revision: u32,
@@ -90,7 +90,7 @@ impl<'a> From<&'a Seen> for Known<'a> {
 }
 
 impl<'a> Secret<'a> {
-    /// `None`: its name cannot be said here.
+    /// `None` if the secret's name cannot be expressed as a Scaleway path and name.
     pub(super) fn new(place: &Place, known: Known<'a>) -> Option<Self> {
         let (folder, name) = Folder::of(known.name)?;
         Some(Self {
@@ -117,7 +117,6 @@ impl<'a> Secret<'a> {
 }
 
 impl<'a> Version<'a> {
-    /// One of a secret's versions.
     pub(super) fn new(
         place: &Place,
         secret: &SecretFacts,
@@ -150,23 +149,23 @@ impl<'a> Version<'a> {
         }
     }
 
-    /// What can be done with it.
+    /// The `status` field, such as `enabled`.
     pub(super) fn status(&self) -> &'static str {
         self.status
     }
 }
 
-/// Answers with a secret, a version, or whatever else a request is about.
+/// A 200 response with a JSON body.
 pub(super) fn one(shown: &impl Serialize) -> Answer {
     Answer::json(StatusCode::OK, shown)
 }
 
-/// Answers a change of which there is nothing to say.
+/// A 204 response.
 pub(super) fn done() -> Answer {
     Answer::empty(StatusCode::NO_CONTENT)
 }
 
-/// A secret's id, as it is written here.
+/// A secret's ID as a UUID.
 pub(super) const fn uuid(SecretId(bytes): SecretId) -> Uuid {
     Uuid::from_bytes(bytes)
 }
@@ -205,7 +204,7 @@ mod tests {
         Some(String::from_utf8(one(&secret).body().to_vec()).expect("it is JSON"))
     }
 
-    /// The fields, their order and what stands for nothing are those of the real service's recorded answers.
+    /// The fields, their order and their empty values match recorded responses of Scaleway's service.
     #[test]
     fn a_secret_has_all_fields_in_the_real_services_order() {
         let plain = r#"{"id":"abababab-abab-abab-abab-abababababab","project_id":"11111111-1111-1111-1111-111111111111","name":"c","status":"ready","created_at":"2026-01-01T00:00:00.000000Z","updated_at":"2026-01-01T00:00:01.050000Z","tags":["b","a"],"version_count":2,"description":"","managed":false,"type":"opaque","protected":false,"path":"/a/b","ephemeral_policy":null,"used_by":[],"deletion_requested_at":null,"key_id":null,"region":"fr-par"}"#;

@@ -1,31 +1,31 @@
-//! What is wrong with one thing that a request says.
+//! The error for one invalid argument of a request.
 
-/// An argument that is not what it has to be. The message is for whoever wrote it, and repeats no value.
+/// An invalid argument. The message never quotes its value.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("{argument}: {help}")]
 pub(super) struct BadArgument {
-    /// As the request names it; what lies within another has both names, with a dot.
+    /// The argument's name in the request. Nested names are joined with a dot.
     pub(super) argument: &'static str,
     pub(super) reason: Reason,
-    /// What to change.
+    /// How to fix the request.
     pub(super) help: String,
 }
 
-/// As Scaleway tells them apart.
+/// Scaleway's reasons for an invalid argument.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Reason {
-    /// It is missing.
+    /// The argument is missing.
     Required,
-    /// It is not written as it has to be.
+    /// The argument is malformed.
     Format,
-    /// It is beyond a limit, or does not go with another.
+    /// The argument exceeds a limit or conflicts with another.
     Constraint,
-    /// It names something that there is not.
+    /// The argument names something that does not exist.
     Unknown,
 }
 
 impl Reason {
-    /// What answers call it.
+    /// The `reason` in error responses.
     pub(super) const fn as_str(self) -> &'static str {
         match self {
             Self::Required => "required",
@@ -35,7 +35,7 @@ impl Reason {
         }
     }
 
-    /// That this is wrong with an argument.
+    /// Builds the error for `argument`.
     pub(super) fn of(self, argument: &'static str, help: impl Into<String>) -> BadArgument {
         let help = help.into();
         BadArgument {

@@ -1,5 +1,6 @@
-//! What a request's body says. It is JSON whatever the content type is: curl sends it as a form unless it is told. Unknown
-//! fields are left alone, `null` says nothing, and a body that is no object is told so.
+//! The extractor for request bodies. A body is parsed as JSON whatever its content type, because curl labels
+//! it as a form by default. Unknown fields are ignored, `null` counts as absent, and the body must be an
+//! object.
 
 use super::{
     argument::{BadArgument, Reason},
@@ -12,7 +13,7 @@ use conclave_types::object::{Object, ObjectError};
 use std::sync::Arc;
 use zeroize::Zeroizing;
 
-/// The fields of a body, in memory that is wiped. A handler's last argument.
+/// The fields of a JSON body, zeroized on drop. Must be a handler's last argument.
 pub(super) struct ScalewayBody(Fields);
 
 impl FromRequest<Arc<Edge>> for ScalewayBody {
@@ -38,41 +39,41 @@ impl ScalewayBody {
         }
     }
 
-    /// The JSON text of a field that says something.
+    /// A field's raw JSON, unless it is absent or `null`.
     pub(super) fn json(&self, name: &str) -> Option<&str> {
         self.0.json(name)
     }
 
-    /// A text.
+    /// A string field.
     pub(super) fn text(&self, name: &'static str) -> Result<Option<Zeroizing<String>>, BadArgument> {
         self.0
             .string(name)
             .map_err(|_| expected(name, "a text, in quotes"))
     }
 
-    /// A list of texts.
+    /// A field that is a list of strings.
     pub(super) fn texts(&self, name: &'static str) -> Result<Option<Vec<String>>, BadArgument> {
         let wrong = |_| expected(name, "a list of texts: [\"a\", \"b\"]");
         self.0.parse(name).map_err(wrong)
     }
 
-    /// Yes or no.
+    /// A boolean field.
     pub(super) fn flag(&self, name: &'static str) -> Result<Option<bool>, BadArgument> {
         self.0.parse(name).map_err(|_| expected(name, "true or false"))
     }
 
-    /// A whole number.
+    /// An integer field.
     pub(super) fn number(&self, name: &'static str) -> Result<Option<u32>, BadArgument> {
         let wrong = |_| expected(name, "a whole number from 0 to 4294967295");
         self.0.parse(name).map_err(wrong)
     }
 
-    /// An object.
+    /// An object field.
     pub(super) fn object(&self, name: &'static str) -> Result<Option<Object>, BadArgument> {
         self.0.object(name).map_err(|_| expected(name, "an object"))
     }
 
-    /// The names of the fields that are none of these, if they are short enough to be names.
+    /// The names of unknown fields. Very long ones are left out.
     pub(super) fn others(&self, known: &[&str]) -> Vec<String> {
         const NAME_BYTES_MAX: usize = 64;
         let names = self.0.names();
@@ -85,7 +86,7 @@ fn expected(name: &'static str, form: &str) -> BadArgument {
     Reason::Format.of(name, format!("it has to be {form}"))
 }
 
-/// Whether a text begins here that has a line break in it. `base64` wraps whatever is longer than a line.
+/// Whether the string at this offset contains a line break, as the wrapped output of `base64` does.
 fn is_wrapped_at(body: &[u8], at: usize) -> bool {
     let text = body.get(at..).and_then(|rest| rest.strip_prefix(b"\""));
     let end = text.and_then(|text| text.iter().find(|byte| matches!(byte, b'"' | b'\n')));
@@ -149,7 +150,7 @@ mod tests {
         ] {
             let said = ScalewayBody::read(format!("{{\"{field}\":{wrong}}}").as_bytes());
             let Ok(said) = said else {
-                // No such text at all.
+                // This case is not a valid string at all.
                 continue;
             };
             let refused = match field {

@@ -1,8 +1,8 @@
-//! Who calls: whoever holds the secret half of an API key, and nobody without one. A certificate counts for nothing here.
-//! What the key allows in its project becomes the caller's grants, as long as the key lives.
+//! Authentication of Scaleway API requests, by the secret key in `X-Auth-Token`. Client certificates are
+//! ignored. The key's permission in its project becomes the caller's grants while the key is valid.
 //!
-//! A key of Tailscale's API may be presented in its place. It belongs to no project: it is let into the default one, where the
-//! configured grants decide.
+//! A Tailscale API key is also accepted. It belongs to no project, so it uses the default project and the
+//! configured grants.
 
 use super::{
     errors::{Denied, NotLetIn, Refusal},
@@ -32,7 +32,8 @@ use std::sync::Arc;
 use tokio::time::Instant;
 use zeroize::Zeroizing;
 
-/// A call whose caller is known and within its limits, and where it goes. To be had before the body is read.
+/// A request that is authenticated and within its caller's limits, with its project and region. Extract it
+/// before reading the body.
 pub(super) struct Call {
     pub(super) edge: Arc<Edge>,
     pub(super) caller: Caller,
@@ -50,7 +51,8 @@ impl FromRequestParts<Arc<Edge>> for Call {
 }
 
 impl Call {
-    /// For what is answered without an operation, which would find out: goes on only if the caller's key lives now.
+    /// Fails unless the caller's key is still valid. For responses that run no operation, which would
+    /// otherwise check this.
     pub(super) async fn check_key(&self) -> Result<(), NotLetIn> {
         let judging = self
             .caller
@@ -132,13 +134,13 @@ impl Call {
     }
 }
 
-/// Whose key it is.
+/// Looks up the presented key and its permissions.
 async fn identify(
     edge: &Edge,
     parts: &Parts,
     deadline: Instant,
 ) -> Result<(Lease<ApiKey>, ProjectRights), NotLetIn> {
-    // Without its keys a node knows nobody, and must not say that there is none.
+    // A sealed node cannot look up keys, and must not report that the key is unknown.
     edge.sealer
         .keyring_by(deadline)
         .await
@@ -148,7 +150,7 @@ async fn identify(
             Denied::Missing => Unidentified::TokenMissing,
             _ => Unidentified::TokenUnknown,
         };
-        // It is logged and counted there.
+        // Called only to log and count the failure.
         let _ = admission::admit_as(edge, parts, Err(reason), Dialect::Scaleway, asked(parts));
         NotLetIn::from(denied)
     };
@@ -165,7 +167,8 @@ async fn identify(
     if let Some(found) = found.and_then(with_rights) {
         return Ok(found);
     }
-    // Another node may have made it just now. To ask is work, of which each source has its share.
+    // Another node may have just created the key. Checking takes a read barrier, so it is rate-limited per
+    // address.
     admission::admit_anybody(edge, parts, Dialect::Scaleway, Action::Login)?;
     let from = Arrival::of(&parts.extensions).connection.remote.ip();
     guesses::allow_lookup(edge, presented.as_bytes(), from, deadline).await?;
@@ -180,7 +183,7 @@ async fn identify(
     Err(denied(expired.map_or(Denied::Unknown, |_| Denied::Expired)))
 }
 
-/// The secret key that is presented, in small letters.
+/// The presented secret key, in lower case.
 fn presented(headers: &HeaderMap) -> Result<Zeroizing<String>, Denied> {
     let token = headers
         .get(HEADER)
@@ -203,7 +206,7 @@ fn region(edge: &Edge, parts: &Parts) -> Result<(Arc<str>, StoreName), NotLetIn>
     Ok((region.into(), mounted_at.clone()))
 }
 
-/// As what a request is counted: as its route says, or else by its method.
+/// The action under which a request is counted: the route's, or else one derived from the HTTP method.
 fn asked(parts: &Parts) -> Action {
     let by_method = || match parts.method {
         Method::POST => Action::Put,
@@ -217,7 +220,7 @@ fn asked(parts: &Parts) -> Action {
         .unwrap_or_else(by_method)
 }
 
-/// Whether a request is to make a secret: for its sake a region's store is made that is not there yet.
+/// Whether the request creates a secret. Only such a request creates a region's missing mount.
 fn makes_a_secret(parts: &Parts) -> bool {
     parts.method == Method::POST && parts.uri.path().ends_with("/secrets")
 }
@@ -227,7 +230,7 @@ fn named(key: &Lease<ApiKey>) -> Principal {
     principal.expect("ids of keys are short and plain")
 }
 
-/// Whoever holds a key: a call of his is done only while it lives.
+/// Makes a request's commands conditional on its API key still being valid.
 #[derive(Clone)]
 struct Holder {
     edge: Arc<Edge>,

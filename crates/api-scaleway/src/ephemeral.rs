@@ -1,4 +1,4 @@
-//! When versions end by themselves: a secret's policy for its versions, and what holds for one of them.
+//! Expiry of versions: a secret's `ephemeral_policy` and a version's `ephemeral_properties`.
 
 use super::{
     argument::{BadArgument, Reason},
@@ -9,14 +9,14 @@ use conclave_service::operations::{VersionConfiguration, VersionFacts};
 use conclave_types::object::{self, Object};
 use serde::Serialize;
 
-/// For how long a deleted version, and a secret, can be restored, in milliseconds.
+/// How long a deleted version or secret can be restored, in milliseconds.
 pub(super) const RESTORABLE_MS: u64 = 7 * DAY_MS;
 
 const DAY_MS: u64 = 86_400_000;
-/// A year from now may have a day more than others.
+/// One year, allowing for a leap day.
 const TIME_TO_LIVE_MS_MAX: u64 = 366 * DAY_MS;
 
-/// What becomes of a secret's versions, unless one has properties of its own.
+/// The default expiry of a secret's versions.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 pub(super) struct EphemeralPolicy {
     #[serde(rename = "time_to_live", serialize_with = "written_seconds")]
@@ -25,7 +25,7 @@ pub(super) struct EphemeralPolicy {
     action: OnExpiry,
 }
 
-/// When one version ends.
+/// The expiry of one version.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 pub(super) struct EphemeralProperties {
     pub(super) expires_at: Option<Moment>,
@@ -33,7 +33,7 @@ pub(super) struct EphemeralProperties {
     pub(super) action: OnExpiry,
 }
 
-/// What the end does to a version.
+/// What happens to a version when it expires.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum OnExpiry {
@@ -42,7 +42,7 @@ pub(super) enum OnExpiry {
 }
 
 impl OnExpiry {
-    /// What the cluster does.
+    /// The equivalent action of the state machine.
     pub(super) const fn end_action(self) -> EndAction {
         match self {
             Self::Disable => EndAction::Disable,
@@ -63,7 +63,7 @@ impl From<EndAction> for OnExpiry {
 }
 
 impl EphemeralPolicy {
-    /// Reads what a request says in `ephemeral_policy`. Clients that were told of none send one that says nothing.
+    /// Parses `ephemeral_policy`. Clients send an empty one to mean none.
     pub(super) fn read(policy: &Object) -> Result<Option<Self>, BadArgument> {
         let time_to_live_ms = match field(policy, "time_to_live") {
             None => None,
@@ -77,7 +77,7 @@ impl EphemeralPolicy {
         }))
     }
 
-    /// That of a secret, whichever API set it.
+    /// A secret's policy, whichever API set it.
     pub(super) fn of(settings: &SecretSettings) -> Option<Self> {
         let ends = settings.default_lifetime_ms.is_some() || settings.default_disclosures.is_some();
         ends.then(|| Self {
@@ -87,7 +87,7 @@ impl EphemeralPolicy {
         })
     }
 
-    /// Makes it, or none, that of a secret.
+    /// Sets or clears a secret's policy.
     pub(super) fn set(policy: Option<Self>, settings: &mut SecretSettings) {
         settings.default_lifetime_ms = policy.and_then(|policy| policy.time_to_live_ms);
         settings.default_disclosures = policy.and_then(|policy| policy.expires_once_accessed.then_some(1));
@@ -96,7 +96,7 @@ impl EphemeralPolicy {
 }
 
 impl EphemeralProperties {
-    /// Reads what a request says in `ephemeral_properties`. `None`: the version does not end by itself.
+    /// Parses `ephemeral_properties`. `None` if the version does not expire.
     pub(super) fn read(properties: &Object) -> Result<Option<Self>, BadArgument> {
         const EXPIRES_AT: &str = "ephemeral_properties.expires_at";
         let expires_at = match field(properties, "expires_at") {
@@ -115,13 +115,13 @@ impl EphemeralProperties {
         }))
     }
 
-    /// Those of a version, whichever API set them.
+    /// A version's properties, whichever API set them.
     pub(super) fn of(version: &VersionFacts) -> Option<Self> {
         let ends = version.expires_ms.is_some() || version.disclosures_left.is_some();
         ends.then(|| Self {
             expires_at: version.expires_ms.map(|expires_ms| {
                 let said = Moment::read(&version.metadata.expires_at);
-                // It may have been moved since, by who does not know what was said.
+                // Another API may have changed the expiry without updating the original text.
                 said.filter(|said| said.time_ms == expires_ms)
                     .unwrap_or_else(|| Moment::at(expires_ms))
             }),
@@ -130,7 +130,7 @@ impl EphemeralProperties {
         })
     }
 
-    /// Makes them, or none, those of a version.
+    /// Sets or clears a version's properties.
     pub(super) fn set(properties: Option<&Self>, version: &mut VersionConfiguration) {
         let expires_at = properties.and_then(|properties| properties.expires_at.as_ref());
         version.expires_ms = expires_at.map(|moment| moment.time_ms);
@@ -138,7 +138,7 @@ impl EphemeralProperties {
             .map(|moment| moment.as_str().to_owned())
             .unwrap_or_default();
         version.disclosures_left = match properties {
-            // One that was accessed stays so.
+            // A version that was already accessed does not get its read back.
             Some(properties) if properties.expires_once_accessed => {
                 Some(version.disclosures_left.map_or(1, |left| left.min(1)))
             }
@@ -149,13 +149,13 @@ impl EphemeralProperties {
     }
 }
 
-/// What both of them say.
+/// The fields that a policy and properties have in common.
 struct End {
     once_accessed: bool,
     action: OnExpiry,
 }
 
-/// How the fields of one of them are called in errors.
+/// The argument names in errors, for a policy or for properties.
 struct Names {
     whole: &'static str,
     once_accessed: &'static str,
@@ -208,12 +208,12 @@ impl End {
     }
 }
 
-/// The JSON text of a field that says something.
+/// A field's raw JSON, unless it is absent or `null`.
 fn field<'a>(object: &'a Object, name: &str) -> Option<&'a str> {
     object.field(name).filter(|text| *text != "null")
 }
 
-/// Reads a duration in milliseconds as Scaleway writes it: seconds, with up to nine decimals.
+/// Parses a Scaleway duration (seconds with up to nine decimals) into milliseconds.
 fn time_to_live(json: &str) -> Result<u64, BadArgument> {
     const ARGUMENT: &str = "ephemeral_policy.time_to_live";
     let format = || Reason::Format.of(ARGUMENT, "it has to be a text with seconds, like `3600s`");
@@ -267,7 +267,7 @@ mod tests {
         read(&format!(r#"{{"time_to_live":{ttl},"action":"disable"}}"#))
     }
 
-    /// The first two are what the Terraform provider sends, and what Scaleway answers.
+    /// The first two cases are what the Terraform provider sends and what Scaleway returns.
     #[test]
     fn a_policy_is_answered_as_scaleway_writes_it() {
         for (sent, answered) in [

@@ -1,5 +1,5 @@
-//! Whoever is refused is looked up once more. A node that is behind takes a deleted key for a living one: its holder is to
-//! hear there too that nobody knows him, and not that he may not, or should have asked otherwise.
+//! Middleware that rechecks the caller's API key before a 4xx response is sent. A lagging node may still
+//! accept a deleted key. Its caller must get a 401 there too, not a permission or validation error.
 
 use super::errors::{Denied, NotLetIn, Refusal};
 use axum::{
@@ -19,18 +19,18 @@ use conclave_types::name::NamespacePath;
 use hyper::{StatusCode, http::Extensions};
 use std::sync::{Arc, OnceLock};
 
-/// By which key a request's caller was known.
+/// The request extension that holds the key with which the caller authenticated.
 #[derive(Clone, Default)]
 struct KnownBy(Arc<OnceLock<(Arc<Edge>, Lease<ApiKey>)>>);
 
-/// Notes that a request's caller is known by this key.
+/// Remembers the request's key for the recheck.
 pub(super) fn note(extensions: &Extensions, edge: &Arc<Edge>, key: &Lease<ApiKey>) {
     if let Some(known_by) = extensions.get::<KnownBy>() {
         let _ = known_by.0.set((edge.clone(), key.clone()));
     }
 }
 
-/// Tells nobody else what is wrong with a request than who is known.
+/// Replaces a 4xx response other than 429 with a 401 if the key is deleted or expired.
 pub(super) async fn or_unknown(mut request: Request, next: Next) -> Response {
     let (known_by, uri) = (KnownBy::default(), request.uri().clone());
     request.extensions_mut().insert(known_by.clone());
@@ -49,14 +49,14 @@ pub(super) async fn or_unknown(mut request: Request, next: Next) -> Response {
     Refusal::from(refusal).answer(&about).into_response()
 }
 
-/// `None`: the key lives.
+/// Looks the key up after a read barrier. `None` if it is still valid.
 async fn why_dead(edge: &Edge, key: &Lease<ApiKey>) -> Result<Option<Denied>, OperationError> {
     let (root, deadline) = (NamespacePath::root(), edge.deadline());
     let living = edge.leases.find_now::<ApiKey>(&root, By::Id(key.id), deadline);
     if living.await?.is_some() {
         return Ok(None);
     }
-    // One that was deleted has taken its reminder with it.
+    // The reminder outlives an expired key, but is deleted together with a deleted one.
     let reminder = match key.parent {
         Some(parent) => {
             let found = edge.leases.find::<Reminder>(&root, By::Id(parent), 0, deadline);

@@ -1,32 +1,32 @@
 //! Scaleway's Secret Manager API (v1beta1).
 //!
-//! | file         | idea                                                                        |
-//! |--------------|-----------------------------------------------------------------------------|
-//! | `caller`     | who calls, by the key that is presented, and in which region                |
-//! | `known`      | whether the key still lives of whoever is refused                           |
-//! | `place`      | where a project's secrets of a region lie, and how their names are said     |
-//! | `address`    | which secret or version a path names                                        |
-//! | `path_segments` | reads the segments of a path                                             |
-//! | `revision`   | how a path names a version                                                  |
-//! | `body`       | what a request's body says                                                  |
-//! | `query`      | what its query says                                                         |
-//! | `subject`    | what a request was about, for refusals                                      |
-//! | `argument`   | what is wrong with one thing that it says                                   |
-//! | `errors`     | each refusal's status and body                                              |
-//! | `answers`    | secrets and versions as they are shown                                      |
-//! | `said`       | what a request says of a secret                                             |
-//! | `secrets`    | making, showing, changing and deleting secrets                              |
-//! | `versions`   | the same of their versions                                                  |
-//! | `access`     | handing out a version's data                                                |
-//! | `payload`    | a version's data, as a request brings it                                    |
-//! | `types`      | what a secret's type asks of its versions' data                             |
-//! | `pem`        | PEM blocks                                                                  |
-//! | `ephemeral`  | when versions end by themselves                                             |
-//! | `moment`     | a time, answered as it came                                                 |
-//! | `lists`      | finding secrets                                                             |
-//! | `metadata`   | what the API is a part of                                                   |
+//! | module | purpose |
+//! |---|---|
+//! | `caller` | authentication by API key |
+//! | `key_recheck` | rechecking the key before a 4xx response |
+//! | `location` | resolving a project and region to a KV mount |
+//! | `address` | the secret ID and revision in a path |
+//! | `path_segments` | reading the segments of a path |
+//! | `revision` | parsing a revision |
+//! | `body` | body fields |
+//! | `query` | query parameters |
+//! | `subject` | the resource that an error names |
+//! | `argument` | the error for an invalid argument |
+//! | `errors` | error statuses and bodies |
+//! | `responses` | the JSON of secrets and versions |
+//! | `secret_fields` | the fields of a request that creates or updates a secret |
+//! | `secrets` | creating, reading, updating and deleting secrets |
+//! | `versions` | the same for versions |
+//! | `access` | returning a version's data |
+//! | `payload` | decoding a version's data |
+//! | `types` | validating data against the secret's type |
+//! | `pem` | validating PEM blocks |
+//! | `ephemeral` | expiry of versions |
+//! | `time_text` | timestamps that keep their original text |
+//! | `lists` | listing and browsing secrets |
+//! | `metadata` | the platform metadata route |
 //!
-//! Differences from upstream and their reasons are in `docs/api/scaleway.md`.
+//! `docs/api/scaleway.md` lists the differences from Scaleway.
 //!
 //! May depend on `conclave-api` and the crates below it, never on another API.
 
@@ -61,10 +61,9 @@ use errors::Refusal;
 use std::sync::Arc;
 
 type Routes = routes::Routes<Refusal>;
-/// What a handler answers.
 type Answered = Result<Answer, Refusal>;
 
-/// Its routes.
+/// The routes of the Scaleway API.
 pub fn router() -> Router<Arc<Edge>> {
     let secrets = Routes::below("/v1beta1/regions/{region}")
         .get("/secrets", List, lists::secrets)
@@ -123,5 +122,5 @@ pub fn router() -> Router<Arc<Edge>> {
         .route("/metadata", routes::open::<Refusal, _, _>(metadata::show))
 }
 
-/// Below it everything is answered as this API answers.
+/// Every path under this prefix, even an unknown one, gets a response in this API's format.
 const PREFIX: &str = "/secret-manager";

@@ -1,4 +1,4 @@
-//! Finding secrets: all of a project and region, or those of one folder; and by what they can be found.
+//! Handlers that list the secrets of a project and region, browse one directory, and list tags and types.
 
 use super::{
     Answered,
@@ -44,7 +44,8 @@ pub(super) async fn secrets(call: Call, query: ScalewayQuery) -> Answered {
     }))
 }
 
-/// First the folders of a folder, then its secrets. Two of the SDKs name no project here unless their user does.
+/// Lists a directory: subdirectories first, then secrets. The project is optional, because two of the SDKs
+/// omit it by default.
 pub(super) async fn browse(call: Call, query: ScalewayQuery) -> Answered {
     let place = &call.place;
     names_project(place, &query)?;
@@ -110,11 +111,11 @@ struct Types<'a> {
     total_count: usize,
 }
 
-/// What lies in a folder.
+/// One entry of a directory.
 #[derive(Serialize)]
 struct Item<'a> {
     name: &'a str,
-    /// Folders are there while a secret is in them, and have no times.
+    /// `None` for a directory, which exists only implicitly.
     created_at: Option<String>,
     updated_at: Option<String>,
     #[serde(flatten)]
@@ -146,7 +147,7 @@ impl<'a> Item<'a> {
         }
     }
 
-    /// `None`: its name cannot be said here.
+    /// `None` if the secret's name cannot be expressed as a Scaleway path and name.
     fn of_secret(secret: &'a SelectedSecret) -> Option<Self> {
         let (_, name) = Folder::of(&secret.name)?;
         Some(Self {
@@ -183,7 +184,7 @@ impl<'a> From<&'a SelectedSecret> for Known<'a> {
     }
 }
 
-/// Refuses a request that does not say whose secrets it is about.
+/// Rejects a request that names neither a project nor an organization.
 fn check_project(place: &Place, query: &ScalewayQuery) -> Result<(), Refusal> {
     if names_project(place, query)? {
         return Ok(());
@@ -192,7 +193,7 @@ fn check_project(place: &Place, query: &ScalewayQuery) -> Result<(), Refusal> {
     Err(Reason::Required.of(PROJECT, help).into())
 }
 
-/// Whether a request names a project or the organization. It has to be that of its key.
+/// Whether the request names a project or an organization. Fails if it is not the key's.
 fn names_project(place: &Place, query: &ScalewayQuery) -> Result<bool, Refusal> {
     let named = |argument: &'static str| {
         let id = query.text(argument).map(str::parse::<Uuid>).transpose();
@@ -213,7 +214,7 @@ fn folder(query: &ScalewayQuery, argument: &'static str) -> Result<Option<Folder
     folder.map_err(|unsayable| Reason::Format.of(argument, unsayable.to_string()))
 }
 
-/// What lists and folders are asked for in the same words: tags, a type, an order and a page.
+/// Parses the parameters that listing and browsing share: tags, type, order and page.
 fn selection(query: &ScalewayQuery) -> Result<Selection, BadArgument> {
     let Page { skip, limit } = query.page()?;
     let (order, is_descending) = match query.text("order_by") {
@@ -241,7 +242,7 @@ fn selection(query: &ScalewayQuery) -> Result<Selection, BadArgument> {
     })
 }
 
-/// Clients that want all types say `unknown_type`.
+/// Parses the `type` filter. Clients send `unknown_type` to mean all types.
 fn kind(query: &ScalewayQuery) -> Result<Option<Kind>, BadArgument> {
     let Some(wanted) = query.text("type").filter(|wanted| *wanted != "unknown_type") else {
         return Ok(None);
@@ -251,7 +252,7 @@ fn kind(query: &ScalewayQuery) -> Result<Option<Kind>, BadArgument> {
         Reason::Unknown.of("type", format!("it is one of: {known}"))
     };
     Ok(Some(match SecretType::parse(wanted).ok_or_else(unknown)? {
-        // So is whatever another API calls its kinds.
+        // Kinds that other APIs set count as opaque too.
         SecretType::Opaque => {
             let others = SecretType::ALL
                 .into_iter()
@@ -267,7 +268,8 @@ fn part_of<T>(all: &[T], page: Page) -> &[T] {
     &from_here[..page.limit.min(from_here.len())]
 }
 
-/// Names that no path and name say are there for others, and in no list of this API.
+/// Updates the gauge of secrets that this API omits, because their names cannot be expressed as a path and
+/// name.
 fn count_left_out(place: &Place, selected: &Selected) {
     metric_definitions::show_without_path(place.project_id, &place.region, selected.left_out);
 }

@@ -1,4 +1,5 @@
-//! What the API is a part of. The Go SDK asks for it with every call until it is told.
+//! The `/metadata` route, which describes the platform. The Go SDK requests it with every call until it
+//! succeeds.
 
 use conclave_api::Answer;
 use hyper::StatusCode;
@@ -11,7 +12,8 @@ struct Metadata {
     domain: &'static str,
 }
 
-/// Clients write the domain into the names of resources (`srn://secret-manager.conclave/…`): it is the same everywhere.
+/// The domain is the same for every cluster, because clients embed it in resource names
+/// (`srn://secret-manager.conclave/…`).
 pub(super) async fn show() -> Answer {
     let metadata = Metadata {
         platform: "conclave",

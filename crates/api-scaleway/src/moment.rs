@@ -1,19 +1,19 @@
-//! A moment that a caller names, answered as it came.
+//! Timestamps that are returned exactly as the client wrote them.
 
 use conclave_api::state_time::timestamp;
 use jiff::{Timestamp, civil::DateTime, tz::TimeZone};
 use serde::Serialize;
 
-/// A time as in RFC 3339, and what it is.
+/// An RFC 3339 timestamp with its original text.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 #[serde(into = "String")]
 pub(super) struct Moment {
     text: String,
-    /// Since 1970, in milliseconds.
+    /// Milliseconds since the Unix epoch.
     pub(super) time_ms: u64,
 }
 
-/// A state time in milliseconds, as in RFC 3339, in microseconds.
+/// Formats a state time as RFC 3339 with microsecond precision.
 pub(super) fn time(time_ms: u64) -> String {
     format!("{:.6}", timestamp(time_ms))
 }
@@ -25,7 +25,7 @@ impl From<Moment> for String {
 }
 
 impl Moment {
-    /// Reads one. Without a zone, as Python's clients may write it, it is UTC, and is answered so.
+    /// Parses a timestamp. One without a zone, as Python clients may send, is UTC and gets a `Z` appended.
     pub(super) fn read(text: &str) -> Option<Self> {
         if !is_written_so(text) {
             return None;
@@ -41,19 +41,20 @@ impl Moment {
         Some(Self { text, time_ms })
     }
 
-    /// A state time in milliseconds.
+    /// The timestamp of a state time in milliseconds.
     pub(super) fn at(time_ms: u64) -> Self {
         let text = time(time_ms);
         Self { text, time_ms }
     }
 
-    /// What it was written as.
+    /// The original text.
     pub(super) fn as_str(&self) -> &str {
         &self.text
     }
 }
 
-/// Whether clients in every language read it back: the library takes much more for a time.
+/// Whether the text is strict RFC 3339, apart from an optional zone. The time library accepts many more
+/// forms, which some clients could not parse in a response.
 fn is_written_so(text: &str) -> bool {
     const FORM: &[u8] = b"0000-00-00T00:00:00";
     let Some((time, rest)) = text.split_at_checked(FORM.len()) else {

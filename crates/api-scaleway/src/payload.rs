@@ -1,18 +1,18 @@
-//! A version's data, as a request brings it: base64, of limited size, perhaps with a checksum.
+//! Decodes a version's data from a request: base64, limited in size, with an optional checksum.
 
 use super::argument::{BadArgument, Reason};
 use conclave_api::base64_value;
 use conclave_types::plaintext::Plaintext;
 
-/// The most bytes of a version that is made by this API. Others' may be larger, and are served.
+/// The maximum size of a version created through this API. Larger ones from other APIs are still served.
 pub(super) const DATA_BYTES_MAX: usize = 65_536;
 
-/// How requests call it.
+/// The name of the data field.
 pub(super) const DATA: &str = "data";
-/// And its checksum.
+/// The name of the checksum field.
 pub(super) const DATA_CRC32: &str = "data_crc32";
 
-/// Reads the JSON text of `data`.
+/// Decodes the raw JSON of `data`.
 pub(super) fn read(json: &str) -> Result<Plaintext, BadArgument> {
     let data = base64_value::read(json).ok_or_else(|| {
         let help = "it has to be a text in standard base64, with its padding";
@@ -28,12 +28,12 @@ pub(super) fn read(json: &str) -> Result<Plaintext, BadArgument> {
     }
 }
 
-/// Whether data arrived as it was sent.
+/// Verifies the data against the client's checksum.
 pub(super) fn check_crc32(data: &Plaintext, expected: u32) -> Result<(), BadArgument> {
     if crc32fast::hash(data.as_bytes()) == expected {
         return Ok(());
     }
-    // The right one would tell something of what was meant to be sent.
+    // The actual checksum is not returned, because it would leak information about the data.
     let help = "it is not the CRC-32 (IEEE 802.3) of the decoded data: send both again";
     Err(Reason::Constraint.of(DATA_CRC32, help))
 }
@@ -72,7 +72,7 @@ mod tests {
     fn a_checksum_is_ieees() {
         let data = Plaintext::new(b"123456789".to_vec());
         assert_eq!(check_crc32(&data, 0xcbf4_3926), Ok(()));
-        // That of Castagnoli.
+        // The CRC-32C (Castagnoli) of the same data.
         let refused = check_crc32(&data, 0xe306_9283).expect_err("it is another");
         assert_eq!(refused.argument, DATA_CRC32);
     }

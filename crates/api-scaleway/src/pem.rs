@@ -1,9 +1,10 @@
-//! Whether a text is a list of PEM blocks. Nothing is kept of it: there may be private keys in it.
+//! Validates that data is a sequence of PEM blocks. It retains nothing, because the data may contain private
+//! keys.
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use zeroize::Zeroizing;
 
-/// Why it is none. Lines are counted from 1.
+/// Why data is not PEM. Line numbers start at 1.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub(super) enum NoPem {
     #[error("the data has to be PEM, and is no text")]
@@ -22,12 +23,12 @@ const BEGIN: &str = "-----BEGIN ";
 const END: &str = "-----END ";
 const DASHES: &str = "-----";
 
-/// Any kinds of blocks will do. Around them there may be words for people, as `openssl` writes them.
+/// Accepts blocks of any kind, with explanatory text between them as `openssl` writes it.
 pub(super) fn check(data: &[u8]) -> Result<(), NoPem> {
     let text = std::str::from_utf8(data).map_err(|_| NoPem::NotText)?;
     let mut lines = text.lines().enumerate();
     let mut blocks = 0;
-    // One block's, and what it says: made once, for there may be many.
+    // Buffers for one block, allocated once because there may be many blocks.
     let mut base64 = Zeroizing::new(String::with_capacity(text.len()));
     let mut bytes = Zeroizing::new(vec![0; text.len()]);
     while let Some((at, line)) = lines.next() {
@@ -44,7 +45,7 @@ pub(super) fn check(data: &[u8]) -> Result<(), NoPem> {
             if inner.starts_with(DASHES) {
                 break self::label(inner, END);
             }
-            // What stands before it, of encrypted keys: `DEK-Info: AES-128-CBC,...`
+            // Skip the headers of an encrypted key, such as `DEK-Info: AES-128-CBC,...`.
             if inner.contains(':') && base64.is_empty() {
                 continue;
             }

@@ -1,5 +1,5 @@
-//! Where the projects and regions of this API lead: a project is a namespace, and a region a key/value store that is
-//! mounted there, which Vault's API reads too. That of the default project's first region is setec's.
+//! Resolves a Scaleway project and region to a store. A project is a namespace, and a region is a KV mount in
+//! it, which the Vault API can read too. The default project's first region is the default mount.
 
 use conclave_api::Edge;
 use conclave_cluster::command::Precondition;
@@ -15,25 +15,23 @@ use conclave_types::{
 use std::sync::Arc;
 use tokio::time::Instant;
 
-/// Where a request goes.
+/// The project, region and store of a request.
 #[derive(Clone)]
 pub(super) struct Place {
-    /// As callers know it.
     pub(super) project_id: Uuid,
-    /// As they call it.
     pub(super) region: Arc<str>,
-    /// What secrets lie there.
+    /// The store that holds the region's secrets.
     pub(super) store: StorePath,
-    /// By which all projects together are known.
+    /// The one organization to which all projects belong.
     pub(super) organization_id: Uuid,
 }
 
-/// What a region of a project leads to, and what has to hold for that.
+/// The store that a project's region resolves to, and the preconditions under which that holds.
 pub(super) struct Led {
     pub(super) store: StorePath,
-    /// `None` for setec's store, which needs no mount.
+    /// `None` for the default mount, which needs no lookup.
     mount: Option<(Arc<KvMountPath>, Vec<Precondition>)>,
-    /// Where a store can be mounted, if there is none yet.
+    /// The namespace in which to create the region's mount, if it has none yet.
     pub(super) free: Option<Namespace>,
 }
 
@@ -48,19 +46,19 @@ impl Led {
 }
 
 impl Place {
-    /// The secret of this path and name.
+    /// The full name of the secret with this path and name.
     pub(super) fn secret(&self, path: &str, name: &str) -> Result<FullName, Unsayable> {
         Ok(self.store.secret(Folder::new(path)?.secret(name)?))
     }
 
-    /// Whether a request means this project that names one, or the organization, or neither.
+    /// Whether the project and organization that a request names, if any, are these.
     pub(super) fn is_asked(&self, project: Option<Uuid>, organization: Option<Uuid>) -> bool {
         project.is_none_or(|project| project == self.project_id)
             && organization.is_none_or(|organization| organization == self.organization_id)
     }
 }
 
-/// What is mounted for a region in a key's namespace. `None`: the namespace is no more.
+/// Resolves a region in the key's namespace. `None` if the namespace was deleted.
 pub(super) async fn led(
     edge: &Edge,
     rights: &ProjectRights,
@@ -84,7 +82,7 @@ pub(super) async fn led(
     let (store, free) = match mounted {
         Some(mounted) => (mounted.store(), None),
         None => {
-            // No mount's store is called so: nothing ever lies there.
+            // No mount's store has this name, so it is always empty.
             let store = StorePath {
                 namespace: found.namespace.home.clone(),
                 store: region.clone(),
@@ -96,7 +94,7 @@ pub(super) async fn led(
     Ok(Some(Led { store, mount, free }))
 }
 
-/// Mounts a region's store for the first secret in it, and answers what the region leads to then.
+/// Creates the region's mount for its first secret, and resolves the region again.
 pub(super) async fn make_store(
     edge: &Edge,
     caller: &Caller,
@@ -110,7 +108,7 @@ pub(super) async fn make_store(
         options: Some([("version".to_owned(), "2".to_owned())].into()),
         ..Mount::new(Engine::KvV2)
     };
-    // The configuration says that there is to be one: that decided who operates the cluster.
+    // The operator configured this region, so the caller needs no permission to mount it.
     let caller = Caller {
         grants: Grants::all().into(),
         ..caller.clone()
@@ -122,7 +120,7 @@ pub(super) async fn make_store(
         .await
     {
         Ok(()) => None,
-        // Somebody else may have been faster.
+        // Another request may have created the mount first.
         Err(refused @ OperationError::Invalid(_)) => Some(refused),
         Err(error) => return Err(error),
     };

@@ -1,4 +1,5 @@
-//! What a request's query says. A parameter without a value says nothing: clients send those that were not set.
+//! The extractor for query parameters. An empty parameter counts as absent, because clients send unset ones
+//! that way.
 
 use super::{
     argument::{BadArgument, Reason},
@@ -8,15 +9,15 @@ use axum::extract::FromRequestParts;
 use conclave_api::query::Query;
 use hyper::http::request::Parts;
 
-/// The parameters of a query, in their order.
+/// The parameters of a query, in order.
 pub(super) struct ScalewayQuery(Query);
 
-/// Which part of a list is wanted.
+/// The requested page of a list.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Page {
-    /// How many items stand before it.
+    /// The number of items before the page.
     pub(super) skip: usize,
-    /// How many it has at most.
+    /// The maximum number of items on the page.
     pub(super) limit: usize,
 }
 
@@ -29,7 +30,8 @@ impl<S: Sync> FromRequestParts<S> for ScalewayQuery {
 }
 
 impl ScalewayQuery {
-    /// Items of a page, where nobody says how many. Recorded answers of the real service have up to 37 then.
+    /// The default page size. Recorded responses of Scaleway's service have up to 37 items without
+    /// `page_size`.
     const PAGE_SIZE: u32 = 50;
     const PAGE_SIZE_MAX: u32 = 100;
 
@@ -37,17 +39,17 @@ impl ScalewayQuery {
         Self(Query::parse(query).without_empty_values())
     }
 
-    /// All values of a parameter, which may be there more than once.
+    /// All values of a repeatable parameter.
     pub(super) fn texts(&self, name: &'static str) -> impl Iterator<Item = &str> {
         self.0.values(name)
     }
 
-    /// The value of a parameter. Of several, the first.
+    /// The first value of a parameter.
     pub(super) fn text(&self, name: &'static str) -> Option<&str> {
         self.0.first(name)
     }
 
-    /// Yes or no, also as Python writes it.
+    /// A boolean parameter. Python's `True` and `False` are accepted too.
     pub(super) fn flag(&self, name: &'static str) -> Result<Option<bool>, BadArgument> {
         let flag = |text: &str| match text {
             "true" | "True" | "1" => Ok(true),
@@ -57,7 +59,7 @@ impl ScalewayQuery {
         self.text(name).map(flag).transpose()
     }
 
-    /// What `page` and `page_size` ask for. The first page has the number 1.
+    /// Parses `page` and `page_size`. Pages are numbered from 1.
     pub(super) fn page(&self) -> Result<Page, BadArgument> {
         let number = self.number("page")?.unwrap_or(1);
         if number == 0 {

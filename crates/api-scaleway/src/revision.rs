@@ -1,11 +1,11 @@
-//! Which version a path names.
+//! Parses the revision in a request's path.
 
 use super::argument::{BadArgument, Reason};
 use conclave_cluster::{command::Which, model::Version};
 
 const ARGUMENT: &str = "revision";
 
-/// Reads the part of a path that stands for a version.
+/// Parses `latest`, `latest_enabled` or a version number.
 pub(super) fn read(text: &str) -> Result<Which, BadArgument> {
     const FORMS: &str = "`latest`, `latest_enabled` or a whole number from 1 to 4294967295";
     match text {

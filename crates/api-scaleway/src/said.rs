@@ -1,4 +1,4 @@
-//! What a request says of a secret that is to be made or changed.
+//! Parses the body of a request that creates or updates a secret.
 
 use super::{
     argument::{BadArgument, Reason},
@@ -12,17 +12,17 @@ use conclave_service::operations::{Configuration, OperationError, SecretFacts};
 use conclave_types::name::{Folder, FullName, Uuid};
 use std::collections::BTreeSet;
 
-/// What is said of a secret that is there. What is not said stays as it is.
+/// The updatable fields of a secret. Absent ones stay unchanged.
 pub(super) struct Said {
     name: Option<String>,
     folder: Option<Folder>,
     description: Option<String>,
     tags: Option<Vec<String>>,
-    /// The inner `None`: versions do not end by themselves.
+    /// `Some(None)` removes the policy.
     ephemeral_policy: Option<Option<EphemeralPolicy>>,
 }
 
-/// A secret that is to be made.
+/// A request to create a secret.
 pub(super) struct NewSecret {
     pub(super) name: FullName,
     pub(super) configuration: Configuration,
@@ -49,7 +49,7 @@ impl NewSecret {
 
 impl Said {
     pub(super) fn read(fields: &ScalewayBody, place: &Place) -> Result<Self, Refusal> {
-        // Either of both is checked by itself, so that the right one is named.
+        // The name and the path are checked separately, so that the error names the right argument.
         let check_new = |argument, folder: &Folder, name: &str| -> Result<(), Refusal> {
             let checked = place.store.secret(folder.secret(name)?).check_new();
             checked.map_err(|error| Reason::Format.of(argument, error.to_string()).into())
@@ -78,7 +78,7 @@ impl Said {
         })
     }
 
-    /// Makes the new configuration of the present one.
+    /// Applies these fields to the secret's current configuration.
     pub(super) fn apply(
         &self,
         place: &Place,
@@ -112,7 +112,7 @@ impl Said {
     }
 }
 
-/// A key makes secrets in its own project alone, which a request has to name all the same.
+/// Checks `project_id`. It is required, although a key can create secrets only in its own project.
 fn check_project(fields: &ScalewayBody, place: &Place) -> Result<(), Refusal> {
     const PROJECT: &str = "project_id";
     let own = place.project_id;
@@ -138,7 +138,7 @@ fn check_project(fields: &ScalewayBody, place: &Place) -> Result<(), Refusal> {
     }
 }
 
-/// What other APIs know of the type. Of what may hold anything they are told none.
+/// The secret's type as the `kind` that other APIs see. Opaque is stored as no kind.
 fn kind(fields: &ScalewayBody) -> Result<&'static str, BadArgument> {
     let said = fields.text("type")?;
     let known = SecretType::parse(said.as_ref().map_or("", |said| said.as_str()));
@@ -152,7 +152,7 @@ fn kind(fields: &ScalewayBody) -> Result<&'static str, BadArgument> {
     }
 }
 
-/// Tags stay in their order, which clients compare.
+/// Validates tags and removes duplicates. Their order is preserved, because clients compare it.
 fn checked_tags(tags: Vec<String>) -> Result<Vec<String>, BadArgument> {
     if tags.iter().any(|tag| tag.is_empty()) {
         return Err(Reason::Constraint.of("tags", "no tag is empty"));

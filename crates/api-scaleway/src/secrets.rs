@@ -1,4 +1,4 @@
-//! Making, showing, changing and deleting secrets.
+//! Handlers that create, read, update and delete secrets.
 
 use super::{
     Answered,
@@ -53,7 +53,7 @@ pub(super) async fn delete(call: Call, secret: OfSecret) -> Answered {
         .change(&call.caller, secret.at(&call.place), change, deadline)
         .await
     {
-        // Whoever asks again, having heard no answer, has what they want.
+        // A repeated deletion succeeds, so that a client can retry after a lost response.
         Ok(()) | Err(OperationError::Deleted) => Ok(answers::done()),
         Err(error) => Err(error.into()),
     }
@@ -123,7 +123,7 @@ fn protecting(protected: bool) -> impl Fn(&SecretFacts) -> Result<Configuration,
     }
 }
 
-/// Makes a secret's new configuration of the present one.
+/// Computes a secret's new configuration from its current one.
 type ConfigurePresent<'a> = dyn Fn(&SecretFacts) -> Result<Configuration, OperationError> + Send + Sync + 'a;
 
 async fn configured(call: &Call, secret: OfSecret, configure: &ConfigurePresent<'_>) -> Answered {
@@ -149,14 +149,14 @@ async fn look(call: &Call, secret: OfSecret) -> Result<Seen, OperationError> {
 }
 
 fn shown(call: &Call, seen: &Seen) -> Answered {
-    // What has a name that cannot be said here is not there for its users.
+    // A secret whose name this API cannot express does not exist for its clients.
     let secret = Secret::new(&call.place, seen.into()).ok_or(OperationError::NotFound)?;
     Ok(answers::one(&secret))
 }
 
 const TAKE_ANOTHER: &str = "choose another name or path, or add a version to that secret";
 
-/// That a name is taken, by which secret, for who may see that, and what to do then.
+/// The error for a name that is taken. It includes the other secret's ID if the caller may see it.
 async fn taken(call: &Call, name: &FullName, instead: &str) -> Refusal {
     let (operations, deadline) = (&call.edge.operations, call.edge.deadline());
     let seen = operations.look(&call.caller, name, deadline).await;

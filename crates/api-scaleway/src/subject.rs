@@ -1,14 +1,14 @@
-//! What a request is about, as its path says it: refusals name it.
+//! Derives from a request's path and query the resource that an error response names.
 
 use super::path_segments;
 use conclave_api::{query::Query, routes::About};
 use conclave_cluster::model::Action;
 
-/// How refusals name it.
+/// The resource and action of a request, in Scaleway's terms.
 pub(super) struct Subject<'a>(pub(super) &'a About);
 
 impl Subject<'_> {
-    /// What was to be done, as rights are called here.
+    /// The action, as Scaleway's permission errors name it.
     pub(super) fn verb(&self) -> &'static str {
         match self.0.action {
             None | Some(Action::Get | Action::Info | Action::List) => "read",
@@ -17,30 +17,30 @@ impl Subject<'_> {
         }
     }
 
-    /// The path that was asked for.
+    /// The request's path.
     pub(super) fn path(&self) -> &str {
         self.0.uri.path()
     }
 
-    /// The kind of its secret, and which that is.
+    /// The resource kind and ID of the request's secret.
     pub(super) fn secret(&self) -> (&'static str, String) {
         let in_path = self.after("secrets").filter(|part| *part != "browse");
         ("secret", in_path.map_or_else(|| self.named(), ToOwned::to_owned))
     }
 
-    /// The same of its version.
+    /// The resource kind and ID of the request's version.
     pub(super) fn version(&self) -> (&'static str, String) {
         let (_, secret) = self.secret();
         let revision = self.after("versions").unwrap_or_default();
         ("secret_version", format!("{secret}/{revision}"))
     }
 
-    /// What stands in the path after a word.
+    /// The path segment that follows `word`.
     fn after(&self, word: &str) -> Option<&str> {
         path_segments::part(self.0.uri.path(), word)
     }
 
-    /// What the query names, where the path does not; nothing where neither does.
+    /// The secret that the query names, or an empty string.
     fn named(&self) -> String {
         let query = Query::parse(self.0.uri.query().unwrap_or_default());
         let path = query.first("secret_path").unwrap_or_default();

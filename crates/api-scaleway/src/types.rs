@@ -1,28 +1,28 @@
-//! Types of secrets, and what each asks of a version's data.
+//! Scaleway's secret types, and the validation of a version's data against them.
 
 use super::pem;
 use conclave_types::object::{self, Object};
 use std::fmt;
 use zeroize::Zeroizing;
 
-/// What a secret holds.
+/// The type of a secret's data.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum SecretType {
-    /// Anything.
+    /// Any bytes.
     Opaque,
     /// Concatenated PEM blocks of any kind.
     Certificate,
     /// A flat JSON object.
     KeyValue,
-    /// The same with a username and a password.
+    /// A flat JSON object with a username and a password.
     BasicCredentials,
-    /// The same with all that a client of a database needs.
+    /// A flat JSON object with the parameters of a database connection.
     DatabaseCredentials,
-    /// The same with a private key.
+    /// A flat JSON object with a private key.
     SshKey,
 }
 
-/// Data that is not of a secret's type. It names fields and never repeats what is in them.
+/// Data that does not match the secret's type. The message names fields but never quotes their values.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct NotOfType {
     secret_type: SecretType,
@@ -41,7 +41,7 @@ impl fmt::Display for NotOfType {
 }
 
 impl SecretType {
-    /// All of them, in the order in which they are listed.
+    /// All types, in listing order.
     pub(super) const ALL: [Self; 6] = [
         Self::Opaque,
         Self::Certificate,
@@ -51,7 +51,7 @@ impl SecretType {
         Self::SshKey,
     ];
 
-    /// What a request calls it. Clients send `unknown_type`, or nothing, where their users name none.
+    /// Parses a type's name. Clients send `unknown_type` or nothing if the user chose none.
     pub(super) fn parse(text: &str) -> Option<Self> {
         match text {
             "" | "unknown_type" => Some(Self::Opaque),
@@ -59,12 +59,12 @@ impl SecretType {
         }
     }
 
-    /// That of a secret whose metadata names this kind: other APIs may have kinds of their own.
+    /// The type of a secret with this `kind` in its metadata. Kinds that other APIs set are opaque.
     pub(super) fn of_kind(kind: &str) -> Self {
         Self::parse(kind).unwrap_or(Self::Opaque)
     }
 
-    /// What answers call it.
+    /// The type's name in responses.
     pub(super) const fn as_str(self) -> &'static str {
         match self {
             Self::Opaque => "opaque",
@@ -76,7 +76,7 @@ impl SecretType {
         }
     }
 
-    /// Whether a version may have this data.
+    /// Validates a version's data.
     pub(super) fn check(self, data: &[u8]) -> Result<(), NotOfType> {
         let checked = match self {
             Self::Opaque => Ok(()),
@@ -98,7 +98,7 @@ impl SecretType {
     }
 }
 
-/// A JSON object whose fields are texts, numbers, `true` or `false`.
+/// A JSON object whose fields are strings, numbers or booleans.
 struct Flat(Object);
 
 impl Flat {
@@ -130,7 +130,7 @@ impl Flat {
     }
 }
 
-/// A field's name, where it is one: what is long may be a value that was written in the wrong place.
+/// A field's name for an error message. A long one is withheld, because it may be a misplaced secret.
 fn shown(name: &str) -> String {
     const SHOWN_MAX: usize = 64;
     if name.len() <= SHOWN_MAX {
@@ -143,7 +143,7 @@ fn shown(name: &str) -> String {
 fn database(flat: &Flat) -> Result<(), String> {
     flat.has_texts(&["username", "password", "host", "dbname"])?;
     let engine = flat.text("engine")?.to_ascii_lowercase();
-    // Scaleway's databases call theirs "PostgreSQL-15" and the like, and users hand that on.
+    // Scaleway's managed databases have engine names such as "PostgreSQL-15", which users copy.
     if engine != "other" && !engine.starts_with("postgres") && !engine.starts_with("mysql") {
         return Err("engine has to be postgres, mysql or other".to_owned());
     }
@@ -192,7 +192,7 @@ mod tests {
         }
     }
 
-    /// The samples of Scaleway's page about types, and what its users make of them.
+    /// The samples in Scaleway's documentation of types, and variants that users write.
     #[test]
     fn what_scaleways_documents_show_is_taken() {
         let database = DATABASE.replace("mysql", "PostgreSQL-15");

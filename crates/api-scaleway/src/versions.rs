@@ -1,4 +1,4 @@
-//! A secret's versions: making, showing, changing and deleting them.
+//! Handlers that create, read, update and delete a secret's versions.
 
 use super::{
     Answered,
@@ -24,14 +24,14 @@ use conclave_service::operations::{
 use conclave_types::plaintext::Plaintext;
 use serde::Serialize;
 
-/// One page of them.
+/// One page of versions.
 #[derive(Serialize)]
 struct Listed<'a> {
     versions: &'a [Version<'a>],
     total_count: usize,
 }
 
-/// The newest first. Those whose data is gone for good are shown to whoever asks for them.
+/// Lists versions, newest first. Destroyed ones are included only if the `status` filter asks for them.
 pub(super) async fn list(call: Call, secret: OfSecret, query: ScalewayQuery) -> Answered {
     let page = query.page()?;
     let statuses = statuses(&query)?;
@@ -54,7 +54,7 @@ pub(super) async fn list(call: Call, secret: OfSecret, query: ScalewayQuery) -> 
     }))
 }
 
-/// The new version is the one that every API's readers get.
+/// Creates a version and activates it for all APIs.
 pub(super) async fn create(call: Call, secret: OfSecret, fields: ScalewayBody) -> Answered {
     let said = Said::read(&fields)?;
     let (operations, deadline) = (&call.edge.operations, call.edge.deadline());
@@ -62,7 +62,7 @@ pub(super) async fn create(call: Call, secret: OfSecret, fields: ScalewayBody) -
         disable_previous: said.disables_previous,
         ..Rules::activating(None)
     };
-    // The value itself is handed over with it.
+    // The type check needs its own copy, because the write consumes the value.
     let data = Plaintext::new(said.data.as_bytes().to_vec());
     let check_type = |secret: &mut SecretMetadata| {
         let checked = SecretType::of_kind(&secret.kind).check(data.as_bytes());
@@ -89,7 +89,7 @@ pub(super) async fn show(call: Call, version: OfVersion) -> Answered {
     shown(&call, &seen, version.which)
 }
 
-/// What is not said stays as it is; of the end, all is said or nothing.
+/// Updates a version. Absent fields stay unchanged, and `ephemeral_properties` is replaced as a whole.
 pub(super) async fn change(call: Call, version: OfVersion, fields: ScalewayBody) -> Answered {
     let description = fields.text("description")?;
     let properties = fields.object("ephemeral_properties")?;
@@ -114,7 +114,7 @@ pub(super) async fn change(call: Call, version: OfVersion, fields: ScalewayBody)
     changed(&call, version, Change::ConfigureVersion { which, configure }).await
 }
 
-/// It can be restored for some days, and keeps its number for ever.
+/// Schedules a version for deletion. It can be restored for seven days, and its number is never reused.
 pub(super) async fn delete(call: Call, version: OfVersion) -> Answered {
     let recoverable_ms = Some(RESTORABLE_MS);
     switched(&call, version, VersionChange::Delete { recoverable_ms }).await?;
@@ -126,7 +126,7 @@ pub(super) async fn enable(call: Call, version: OfVersion) -> Answered {
     switched(&call, version, VersionChange::Enable).await
 }
 
-/// Where it was the newest, readers get the one before.
+/// Disables a version. If it was the newest, readers get the previous one.
 pub(super) async fn disable(call: Call, version: OfVersion) -> Answered {
     switched(&call, version, VersionChange::Disable).await
 }
@@ -140,7 +140,7 @@ async fn switched(call: &Call, version: OfVersion, change: VersionChange) -> Ans
     changed(call, version, Change::Switch { which, change }).await
 }
 
-/// Answers with the version that was changed, which the same words may not name any more.
+/// Applies a change and responds with the changed version, which `latest_enabled` may no longer name.
 async fn changed(call: &Call, version: OfVersion, change: Change<'_>) -> Answered {
     let (operations, deadline) = (&call.edge.operations, call.edge.deadline());
     let secret = version.secret.at(&call.place);
@@ -160,7 +160,7 @@ fn of<'a>(call: &Call, seen: &Seen, version: &'a VersionFacts) -> Version<'a> {
     Version::new(&call.place, &seen.secret, version, is_latest)
 }
 
-/// The version that is meant, if it is there.
+/// The version that `which` selects, if it exists.
 fn pick(seen: &Seen, which: Which) -> Option<&VersionFacts> {
     let mut versions = seen.versions.iter();
     match which {
@@ -181,7 +181,7 @@ fn is_deleted(version: &VersionFacts) -> bool {
 
 const DELETED: &str = "deleted";
 
-/// Those that a list is to show; none where all are.
+/// Parses the `status` filter. Empty if there is none.
 fn statuses(query: &ScalewayQuery) -> Result<Vec<&str>, BadArgument> {
     const STATUS: &str = "status";
     const KNOWN: [&str; 4] = ["enabled", "disabled", "scheduled_for_deletion", DELETED];
@@ -193,7 +193,7 @@ fn statuses(query: &ScalewayQuery) -> Result<Vec<&str>, BadArgument> {
     statuses.collect()
 }
 
-/// What is said of a version that is to be made.
+/// The body of a request that creates a version.
 struct Said {
     data: Plaintext,
     metadata: VersionMetadata,
@@ -222,7 +222,7 @@ impl Said {
     }
 }
 
-/// The service's own quickstart calls it `your-data`, and users copy that.
+/// The error for a missing `data`. Scaleway's quickstart calls the field `your-data`, and users copy that.
 fn missing_data(fields: &ScalewayBody) -> BadArgument {
     let others = fields.others(&[
         "description",

@@ -1,4 +1,4 @@
-//! Each refusal's status and body.
+//! Maps each error to its HTTP status and body.
 
 use super::{
     Denied, NotLetIn, Refusal,
@@ -14,7 +14,7 @@ use hyper::StatusCode;
 
 const LOG_TARGET: &str = "conclave::api::scaleway::errors::answer";
 
-/// What is said of a request that never came to a route.
+/// The response for a request that the server rejected before it reached a handler.
 pub(super) fn at_entrance(status: StatusCode, message: &str) -> Answer {
     match status {
         StatusCode::SERVICE_UNAVAILABLE => transient(("node", ""), message),
@@ -24,7 +24,7 @@ pub(super) fn at_entrance(status: StatusCode, message: &str) -> Answer {
     }
 }
 
-/// What a refusal of this request says.
+/// The response for an error, naming the resource of the request.
 pub(super) fn of(refusal: &Refusal, about: &Subject<'_>) -> Answer {
     match refusal {
         Refusal::Argument(argument) => invalid(argument),
@@ -163,7 +163,7 @@ mod tests {
         (answer.status().as_u16(), body, after)
     }
 
-    /// Statuses, texts and fields are those of the real service's recorded answers, where it has them.
+    /// Statuses, texts and fields match recorded responses of Scaleway's service, where those exist.
     #[test]
     fn refusals_have_the_real_services_form() {
         let version = format!("{SECRET_PATH}/versions/3");
@@ -227,7 +227,7 @@ mod tests {
         }
     }
 
-    /// Clients take a 401 for final, and come again after these.
+    /// Clients treat a 401 as final, but retry after these errors.
     #[test]
     fn what_ends_by_itself_says_when_to_come_again() {
         let sealed = OperationError::Sealed {

@@ -1,5 +1,4 @@
-//! The forms of errors, as Scaleway's SDKs parse them: all have a `message` and a `type`, and the fields that belong to
-//! their type.
+//! The error bodies that Scaleway's SDKs parse. Each has a `message`, a `type`, and the fields of that type.
 
 use crate::{argument::BadArgument, moment::time};
 use conclave_api::Answer;
@@ -7,15 +6,15 @@ use hyper::StatusCode;
 use serde_json::{Value, json};
 use std::time::Duration;
 
-/// What an error is about: a kind of thing, and which.
+/// The kind and ID of the resource that an error is about.
 type Resource<'a, I> = (&'a str, I);
 
-/// An argument is not what it has to be.
+/// 400 `invalid_arguments`.
 pub(super) fn invalid(argument: &BadArgument) -> Answer {
     invalid_by(StatusCode::BAD_REQUEST, argument)
 }
 
-/// The same with another status.
+/// `invalid_arguments` with a different status.
 pub(super) fn invalid_by(status: StatusCode, argument: &BadArgument) -> Answer {
     let detail = json!({
         "argument_name": argument.argument,
@@ -26,7 +25,7 @@ pub(super) fn invalid_by(status: StatusCode, argument: &BadArgument) -> Answer {
     typed(status, "invalid_arguments", "invalid argument(s)", fields)
 }
 
-/// Nobody is known by what was presented.
+/// 401 `denied_authentication`.
 pub(super) fn unknown_caller(message: &str, method: &str, reason: &str) -> Answer {
     let (status, fields) = (
         StatusCode::UNAUTHORIZED,
@@ -35,19 +34,19 @@ pub(super) fn unknown_caller(message: &str, method: &str, reason: &str) -> Answe
     typed(status, "denied_authentication", message, fields)
 }
 
-/// Whoever calls may not do this.
+/// 403 `permissions_denied`.
 pub(super) fn denied(message: &str, resource: &str, action: &str) -> Answer {
     let fields = json!({ "details": [{ "resource": resource, "action": action }] });
     typed(StatusCode::FORBIDDEN, "permissions_denied", message, fields)
 }
 
-/// It is not there.
+/// 404 `not_found`.
 pub(super) fn not_found((resource, id): Resource<'_, impl AsRef<str>>, message: &str) -> Answer {
     let fields = json!({ "resource": resource, "resource_id": id.as_ref() });
     typed(StatusCode::NOT_FOUND, "not_found", message, fields)
 }
 
-/// The path is there, and has only these methods.
+/// 405 `method_not_allowed`.
 pub(super) fn no_such_method(allowed: &str) -> Answer {
     let message = format!("the path has these methods: {allowed}");
     typed(
@@ -58,14 +57,14 @@ pub(super) fn no_such_method(allowed: &str) -> Answer {
     )
 }
 
-/// Another has its place.
+/// 409 `already_exists`.
 pub(super) fn taken((resource, id): Resource<'_, impl AsRef<str>>, help: &str) -> Answer {
     let fields = json!({ "resource": resource, "resource_id": id.as_ref(), "help_message": help });
     let message = "resource already exists";
     typed(StatusCode::CONFLICT, "already_exists", message, fields)
 }
 
-/// Its time is over, since this state time in milliseconds.
+/// 410 `resource_expired`. `since_ms` is the state time of the expiry.
 pub(super) fn expired((resource, id): Resource<'_, impl AsRef<str>>, since_ms: u64) -> Answer {
     let fields = json!({
         "resource": resource,
@@ -80,7 +79,7 @@ pub(super) fn expired((resource, id): Resource<'_, impl AsRef<str>>, since_ms: u
     )
 }
 
-/// It cannot be done as things are.
+/// 412 `precondition_failed`.
 pub(super) fn unmet(precondition: &str, help: &str) -> Answer {
     let (status, fields) = (
         StatusCode::PRECONDITION_FAILED,
@@ -90,20 +89,20 @@ pub(super) fn unmet(precondition: &str, help: &str) -> Answer {
     typed(status, "precondition_failed", message, fields)
 }
 
-/// Whoever calls has to wait.
+/// 429 `too_many_requests`.
 pub(super) fn too_many(help: &str, retry_after: Duration) -> Answer {
     let (status, seconds) = (StatusCode::TOO_MANY_REQUESTS, retry_after.as_secs().max(1));
     let fields = json!({ "help_message": help, "reset_seconds": seconds });
     typed(status, "too_many_requests", "too many requests", fields).retry_after(retry_after)
 }
 
-/// It ends by itself.
+/// 503 `transient_state`, which a client may retry.
 pub(super) fn transient((resource, id): Resource<'_, impl AsRef<str>>, state: &str) -> Answer {
     let fields = json!({ "resource": resource, "resource_id": id.as_ref(), "current_state": state });
     typed(StatusCode::SERVICE_UNAVAILABLE, "transient_state", state, fields)
 }
 
-/// No client can mend it.
+/// `internal_error`, which a client cannot fix.
 pub(super) fn internal(status: StatusCode, message: &str) -> Answer {
     typed(status, "internal_error", message, json!({}))
 }

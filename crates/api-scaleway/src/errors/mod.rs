@@ -1,4 +1,5 @@
-//! Why requests are refused. `answer` has each refusal's status and body, `forms` what Scaleway's SDKs parse.
+//! The Scaleway API's errors. `answer` maps them to responses, and `forms` has the bodies that Scaleway's
+//! SDKs parse.
 
 mod answer;
 mod forms;
@@ -18,33 +19,33 @@ use conclave_service::operations::{Dialect, OperationError};
 use conclave_types::{name::Unsayable, object::ObjectError};
 use hyper::StatusCode;
 
-/// Why a request is not answered as asked.
+/// Why a Scaleway API request failed.
 #[derive(Clone, Debug)]
 pub(super) enum Refusal {
-    /// Something that it says is not what it has to be.
+    /// An argument is invalid.
     Argument(BadArgument),
-    /// Nobody is known by what it presents, or that cannot be told now.
+    /// The caller could not be authenticated or admitted.
     NotLetIn(NotLetIn),
-    /// Another project than the key's own.
+    /// The request names a project other than the key's.
     OtherProject,
-    /// A secret of this name is there already.
+    /// A secret with this name already exists.
     Taken {
-        /// Its id; nothing for who may not see it.
+        /// The existing secret's ID. Empty if the caller may not see it.
         id: String,
         help: String,
     },
-    /// The version's time is over, since this state time in milliseconds.
+    /// The version expired at this state time.
     Expired { since_ms: u64 },
-    /// It cannot be done as things are. The help says what to do instead.
+    /// The current state does not allow the operation. `help` says what to do instead.
     Precondition {
         precondition: &'static str,
         help: String,
     },
-    /// There is no such path.
+    /// The path matches no route.
     NoSuchPath,
-    /// The path is there, and has only these methods.
+    /// The route supports only these HTTP methods.
     NoSuchMethod { allowed: String },
-    /// The operation was refused.
+    /// The service layer rejected the operation.
     Operation(OperationError),
 }
 
@@ -75,24 +76,24 @@ impl Refuse for Refusal {
     }
 }
 
-/// Why a call was not let in.
+/// Why a request was rejected before its handler ran.
 #[derive(Debug, Clone, thiserror::Error)]
 pub(super) enum NotLetIn {
-    /// Nobody can be recognised.
+    /// Authentication failed.
     #[error(transparent)]
     Denied(#[from] Denied),
     /// The request's path names a region that is not configured.
     #[error("there is no such region here")]
     UnknownRegion,
-    /// The caller is over its limits, or the node is.
+    /// The caller or the node is over a limit.
     #[error(transparent)]
     NotAdmitted(#[from] NotAdmitted),
-    /// This node cannot say now who calls: it is sealed, or no majority answers.
+    /// This node cannot authenticate callers now, because it is sealed or has no quorum.
     #[error(transparent)]
     Operation(#[from] OperationError),
 }
 
-/// Why nobody can be recognised by what was presented.
+/// Why authentication failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub(super) enum Denied {
     #[error("no secret key was presented: the header X-Auth-Token is missing or empty")]
@@ -152,5 +153,5 @@ impl From<ObjectError> for Refusal {
     }
 }
 
-/// How the body as a whole is called.
+/// The argument name for errors about the whole body.
 pub(super) const BODY: &str = "body";
