@@ -1,5 +1,5 @@
-//! Response bodies, written as Go's `encoding/json` writes them: `{"Value":"…","Version":15}`,
-//! `{"Name":"…","Versions":[1,2],"ActiveVersion":2}`, lists, integers, `null`.
+//! The response bodies of the setec API, as Go's `encoding/json` writes them: `{"Value":"…","Version":15}`,
+//! `{"Name":"…","Versions":[1,2],"ActiveVersion":2}`, lists, integers and `null`.
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use conclave_api::Answer;
@@ -41,7 +41,7 @@ pub(super) fn version(version: Version) -> Answer {
     Answer::json(StatusCode::OK, &version.get())
 }
 
-/// Done, and there is nothing to say.
+/// The response of a method without a result.
 pub(super) fn null() -> Answer {
     Answer::json(StatusCode::OK, &())
 }
@@ -54,7 +54,7 @@ fn shown(name: &str, held: impl Iterator<Item = Version>, active: Option<Version
     }
 }
 
-/// Writes into one buffer of sufficient size, so that no copy of the value stays behind.
+/// Writes into a buffer that never reallocates, so that no copy of the value escapes zeroization.
 fn write_value(value: &[u8], version: Version) -> Answer {
     let encoded_bytes = value.len().div_ceil(3) * 4;
     let mut body = Zeroizing::new(Vec::with_capacity(encoded_bytes + 64));

@@ -1,5 +1,6 @@
-//! The order in which a call is checked: HTTP method, content type, the header that no browser can send, who calls and
-//! within which limits, the body; then rights and all else in the operation.
+//! The request extractor of the setec API. It checks, in this order: the HTTP method, the content type, the
+//! header that browsers cannot send, the caller's identity and limits, and the body. The service layer then
+//! authorizes the operation.
 
 use super::{
     errors::{Failure, WrongForm},
@@ -14,7 +15,7 @@ use hyper::{HeaderMap, Method, StatusCode, header};
 use std::sync::Arc;
 use zeroize::Zeroizing;
 
-/// A call whose form and caller are known.
+/// A well-formed, authenticated request with its body.
 pub(super) struct Call {
     pub(super) edge: Arc<Edge>,
     pub(super) caller: Caller,
@@ -39,12 +40,12 @@ impl FromRequest<Arc<Edge>> for Call {
 }
 
 impl Call {
-    /// What is asked.
+    /// Parses the body.
     pub(super) fn request(&self) -> Result<Request, Malformed> {
         Request::parse(&self.body)
     }
 
-    /// Of a listing nothing need be said.
+    /// Validates the body of `list`, which may be empty.
     pub(super) fn listing(&self) -> Result<(), Malformed> {
         Request::parse_list(&self.body)
     }

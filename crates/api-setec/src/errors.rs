@@ -1,7 +1,8 @@
-//! Which status each failure has: 400 for requests that are wrong in themselves, 403, 404, 412 for a
-//! number that was used, 429 over a rate and 503 where too much is worked on (both ours), and 500
-//! for all else, as the document has it, with the reason in plain words and `Retry-After` where trying
-//! again may help.
+//! Maps the setec API's errors to HTTP statuses.
+//!
+//! As in setec's API document, it uses 400 for invalid requests, 403, 404, 412 for a version number that is
+//! taken, and 500 for everything else. Conclave adds 429 for rate limits and 503 for overload. The body is
+//! the reason in plain text, and `Retry-After` is set if a retry may help.
 
 use super::requests::Malformed;
 use axum::response::{IntoResponse, Response};
@@ -12,11 +13,11 @@ use hyper::StatusCode;
 
 const LOG_TARGET: &str = "conclave::api::setec::errors";
 
-/// What is wrong with a call's form, by status.
+/// A wrong HTTP method or header, with the status and message to respond with.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct WrongForm(pub(super) StatusCode, pub(super) &'static str);
 
-/// Why a call was not done.
+/// Why a setec API request failed.
 pub(super) enum Failure {
     Form(WrongForm),
     NotAdmitted(NotAdmitted),
@@ -117,7 +118,7 @@ fn answer(error: &OperationError) -> Answer {
     }
 }
 
-/// The answer to a call whose body was not read.
+/// The response for a request that was rejected before its body was read.
 fn not_admitted(refusal: &NotAdmitted) -> Answer {
     match refusal {
         NotAdmitted::Unidentified
@@ -178,7 +179,7 @@ mod tests {
                 .get(RETRY_AFTER)
                 .map(|value| value.to_str().unwrap());
             assert_eq!(found, retry, "{error}");
-            // Operators must be able to tell outages from damage, which has the same status.
+            // Operators must be able to tell an outage from corruption, which has the same status.
             assert_eq!(answer.is_outage(), status == 500 && retry.is_some(), "{error}");
         }
     }

@@ -1,4 +1,5 @@
-//! Any bytes in place of a call: its body against a plain reading of the same rules, then its form.
+//! Fuzz tests of the setec API. They compare the body parser with a simple reference parser, and test the
+//! header checks.
 
 use super::{call::check_form, requests::Request};
 use base64::{Engine, engine::general_purpose::STANDARD};
@@ -31,13 +32,13 @@ fn bodies() {
         let is_blank = input.iter().all(u8::is_ascii_whitespace);
         assert_eq!(Request::parse_list(input).is_ok(), is_blank || read.is_ok());
         if let Err(error) = read {
-            // Only names of fields, numbers of lines and our own words.
+            // Errors contain only field names, line numbers and fixed text.
             assert!(error.to_string().len() < 100);
         }
     });
 }
 
-/// A method, and headers, a line each.
+/// The input is an HTTP method and then one header per line.
 #[test]
 fn forms() {
     let seeds = [
@@ -60,7 +61,7 @@ fn forms() {
     });
 }
 
-/// What was read of a body.
+/// The parsed fields of a body.
 #[derive(PartialEq, Eq, Debug)]
 struct Read {
     name: Option<String>,
@@ -81,8 +82,8 @@ impl Read {
     }
 }
 
-/// The same rules over a whole JSON value. The outer `None`: it cannot be had, for it has strings or
-/// numbers, in fields that do not count, of which there is no such value.
+/// The reference parser, which builds a whole JSON value. Returns `None` if that fails, which invalid strings
+/// or numbers in ignored fields can cause.
 fn plainly(body: &[u8]) -> Option<Option<Read>> {
     let fields = match serde_json::from_slice::<Option<Pairs>>(body) {
         Ok(fields) => fields.unwrap_or_default().0,

@@ -1,14 +1,14 @@
-//! setec's API: `POST /api/<method>`, JSON both ways, errors as short plain text.
+//! setec's API: `POST /api/<method>` with JSON requests and responses, and errors in plain text.
 //!
-//! | file       | idea                                                                     |
-//! |------------|--------------------------------------------------------------------------|
-//! | `call`     | the order in which a call is checked, before its method is asked          |
-//! | `methods`  | the eight methods                                                         |
-//! | `requests` | request bodies, read as Go's `encoding/json` reads them                   |
-//! | `answers`  | response bodies, written as Go's `encoding/json` writes them              |
-//! | `errors`   | which status each failure has                                             |
+//! | module | purpose |
+//! |---|---|
+//! | `call` | the checks that precede every method |
+//! | `methods` | the handlers of the eight methods |
+//! | `requests` | request bodies, parsed as Go's `encoding/json` does |
+//! | `responses` | response bodies, written as Go's `encoding/json` does |
+//! | `errors` | error statuses |
 //!
-//! Differences from upstream and their reasons are in `docs/api/setec.md`.
+//! `docs/api/setec.md` lists the differences from setec.
 //!
 //! May depend on `conclave-api` and the crates below it, never on another API.
 
@@ -24,7 +24,7 @@ use conclave_api::{Answer, entering::Routes};
 use conclave_cluster::model::Action;
 use conclave_service::operations::Dialect;
 
-/// Its routes. Whatever the HTTP method is, the call's own form is checked first.
+/// The routes of the setec API. They match any HTTP method, so that a wrong one gets setec's error.
 pub fn router() -> Routes {
     Routes::new(Dialect::Setec, "/api/", Answer::text)
         .route("list", Action::List, methods::list)

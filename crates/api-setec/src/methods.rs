@@ -1,4 +1,4 @@
-//! The eight methods.
+//! The handlers of setec's eight methods.
 
 use super::{answers, call::Call, errors::Failure};
 use conclave_api::Answer;

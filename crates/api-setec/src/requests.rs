@@ -1,9 +1,9 @@
-//! Request bodies, read as Go's `encoding/json` reads them: known fields are matched without regard
-//! to case, the last of several wins, unknown ones are ignored, `null` leaves a field at its zero.
+//! Parses setec request bodies as Go's `encoding/json` does: field names are case-insensitive, the last
+//! duplicate wins, unknown fields are ignored, and `null` leaves a field at its zero value.
 //!
-//! Stricter than Go in three ways: bytes after the JSON value are refused, so are strings that are
-//! no Unicode (Go puts a replacement character into them, which would make two names one), and a
-//! `Value` must be a string. No message repeats anything of the body, which may hold a value.
+//! It is stricter than Go in three ways. It rejects trailing bytes, a `Value` that is not a string, and
+//! invalid Unicode (Go substitutes U+FFFD, which could make two names equal). No error quotes the body, which
+//! may contain a secret.
 
 use conclave_api::base64_value;
 use conclave_cluster::model::Version;
@@ -15,7 +15,7 @@ use serde::{
 use serde_json::{error::Category, value::RawValue};
 use std::fmt;
 
-/// A request with the fields of all methods. Each method takes those that it knows.
+/// The fields of all methods. Each method uses only its own.
 #[derive(Default)]
 pub(super) struct Request {
     name: String,
@@ -24,13 +24,12 @@ pub(super) struct Request {
     value: Option<Plaintext>,
 }
 
-/// Why a body is no request. The message names the field.
+/// Why a body is invalid. The message names the field.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("invalid request: {0}")]
 pub(super) struct Malformed(String);
 
 impl Request {
-    /// Reads a body.
     pub(super) fn parse(body: &[u8]) -> Result<Self, Malformed> {
         if std::str::from_utf8(body).is_err() {
             return Err(Malformed("the body is not UTF-8".to_owned()));
@@ -51,7 +50,7 @@ impl Request {
         fields.unwrap_or_default().read()
     }
 
-    /// Reads the body of `list`, which may also be empty.
+    /// Validates the body of `list`, which may also be empty.
     pub(super) fn parse_list(body: &[u8]) -> Result<(), Malformed> {
         if body.iter().all(u8::is_ascii_whitespace) {
             Ok(())
@@ -65,7 +64,7 @@ impl Request {
         FullName::setec(self.name.as_str()).map_err(|error| Malformed(format!("Name: {error}")))
     }
 
-    /// The version; `None` for 0, which stands for the active one.
+    /// The version, or `None` for 0, which means the active one.
     pub(super) fn optional_version(&self) -> Option<Version> {
         Version::new(self.version)
     }
@@ -76,18 +75,18 @@ impl Request {
             .ok_or_else(|| Malformed("Version must be greater than 0".to_owned()))
     }
 
-    /// Whether only another version than this one is wanted.
+    /// Whether this is a conditional get: return the value only if the active version differs.
     pub(super) fn update_if_changed(&self) -> bool {
         self.update_if_changed
     }
 
-    /// The value; none given is the empty one.
+    /// The value, which is empty if absent.
     pub(super) fn into_value(self) -> Plaintext {
         self.value.unwrap_or_else(|| Plaintext::new(Vec::new()))
     }
 }
 
-/// The known fields of an object, unread.
+/// The known fields of an object, as raw JSON.
 #[derive(Default)]
 struct Fields<'a> {
     name: Option<&'a RawValue>,
