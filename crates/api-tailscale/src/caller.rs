@@ -1,5 +1,5 @@
-//! Who calls: whoever presents an API key or an OAuth token, as the user of basic authentication or as a bearer, and nobody
-//! without one. A certificate counts for nothing here.
+//! Authentication of Tailscale API requests. The caller presents an API key or an OAuth token, as a bearer
+//! token or as the user name of basic authentication. Client certificates are ignored.
 
 use super::errors::Refusal;
 use axum::extract::{FromRequestParts, RawPathParams};
@@ -23,15 +23,15 @@ use std::sync::Arc;
 use tokio::time::Instant;
 use zeroize::Zeroizing;
 
-/// A call whose caller is known and within his limits. To be had before the body is read. What he may do, each handler asks
-/// ([`Self::require`]).
+/// A request that is authenticated and within its caller's limits. Extract it before reading the body. Each
+/// handler authorizes it with [`Self::require`].
 pub(super) struct Call {
     pub(super) edge: Arc<Edge>,
     pub(super) caller: Caller,
     pub(super) holder: KeyHolder,
-    /// As what the audit knows what is asked.
+    /// The action for audit entries.
     action: Action,
-    /// The names of what stands in the path, each with that.
+    /// The names and values of the path parameters.
     path: Vec<(String, String)>,
 }
 
@@ -40,12 +40,12 @@ impl FromRequestParts<Arc<Edge>> for Call {
 
     async fn from_request_parts(parts: &mut Parts, edge: &Arc<Edge>) -> Result<Self, Refusal> {
         let deadline = edge.deadline();
-        // Without its keys a node knows nobody, and must not say that there is none.
+        // A sealed node cannot look up keys, and must not report that the key is unknown.
         let keyring = edge.sealer.keyring_by(deadline).await;
         keyring.map_err(OperationError::from)?;
         let action = asked(parts);
         let unknown = |reason: Unidentified| {
-            // It is logged and counted there.
+            // Called only to log and count the failure.
             let _ = admission::admit_as(edge, parts, Err(reason), Dialect::Tailscale, action);
             Refusal::UnknownCaller
         };
@@ -55,7 +55,7 @@ impl FromRequestParts<Arc<Edge>> for Call {
         let identity = Identity {
             principal: holder.principal(),
             device: None,
-            // What he may do, his scopes decide.
+            // Scopes authorize this API, not grants.
             grants: Arc::new(Grants::all()),
         };
         let caller = Caller {
@@ -82,11 +82,11 @@ impl FromRequestParts<Arc<Edge>> for Call {
     }
 }
 
-/// By it callers name the tailnet that their key is for.
+/// The tailnet name that means the key's own tailnet.
 const OWN_TAILNET: &str = "-";
 
 impl Call {
-    /// What stands in the path where the route has `{name}`.
+    /// The value of the path parameter `{name}`.
     pub(super) fn path(&self, name: &str) -> &str {
         self.named(name).unwrap_or_default()
     }
@@ -96,7 +96,7 @@ impl Call {
         path.find_map(|(known, value)| (known == name).then_some(value.as_str()))
     }
 
-    /// Goes on only if the caller's scopes allow this; else the refusal is recorded.
+    /// Fails, and audits the denial, unless the caller has this scope.
     pub(super) async fn require(&self, scope: Scope, access: Access) -> Result<(), Refusal> {
         if self.may(scope, access) {
             return Ok(());
@@ -105,12 +105,12 @@ impl Call {
         Err(self.deny(format!("the key lacks the scope {needed}")).await)
     }
 
-    /// Whether the caller's scopes allow this.
+    /// Whether the caller has this scope.
     pub(super) fn may(&self, scope: Scope, access: Access) -> bool {
         self.holder.rights.scopes.allow(scope, access)
     }
 
-    /// Records that the caller may not do what he asks for, and says why.
+    /// Audits a denial and returns its error.
     pub(super) async fn deny(&self, reason: String) -> Refusal {
         let (subject, deadline) = (Subject::Other(&reason), self.edge.deadline());
         let operations = &self.edge.operations;
@@ -122,13 +122,13 @@ impl Call {
     }
 }
 
-/// As what a request is counted and recorded.
+/// The action under which a request is counted and audited.
 fn asked(parts: &Parts) -> Action {
     let asked = Arrival::of(&parts.extensions).asked();
     asked.action.unwrap_or(Action::Info)
 }
 
-/// Who presents this, by all that was committed before: a key whose deletion was answered is nobody's on any node.
+/// Looks up a key after a read barrier, so that an acknowledged deletion applies on every node.
 async fn identify(
     edge: &Edge,
     parts: &Parts,
@@ -141,7 +141,7 @@ async fn identify(
     Ok(edge.leases.holder_now(presented, deadline).await?)
 }
 
-/// The key that is presented: as a bearer's, or as the user's name.
+/// The presented key: the bearer token, or else the user name of basic authentication.
 fn presented(headers: &HeaderMap) -> Option<Zeroizing<String>> {
     if let Some(token) = bearer(headers) {
         return Some(Zeroizing::new(token.to_owned()));

@@ -1,4 +1,4 @@
-//! The machines that joined.
+//! Handlers that list, read, authorize, tag and delete devices.
 
 use super::{Answered, caller::Call, errors::Refusal, fields::TailscaleBody};
 use conclave_api::{Answer, query::Query, state_time};
@@ -11,7 +11,7 @@ use serde_json::json;
 use std::collections::BTreeMap;
 use zeroize::Zeroizing;
 
-/// A machine, as callers read it. Much of it is about a network that there is none of here, and empty.
+/// A device in a response. The fields that describe Tailscale's network are always empty.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Shown<'a> {
@@ -25,7 +25,7 @@ struct Shown<'a> {
     authorized: bool,
     is_ephemeral: bool,
     created: String,
-    /// When its certificate does. Empty while it waits for approval.
+    /// The expiry of its certificate. Empty while the device awaits approval.
     expires: String,
     addresses: [&'a str; 0],
     client_version: &'a str,
@@ -39,10 +39,10 @@ struct Shown<'a> {
     tailnet_lock_key: &'a str,
 }
 
-/// So many are read at once for a listing.
+/// The number of devices that a listing reads per page.
 const READ_AT_ONCE: usize = 1_024;
 
-/// All machines, or those that the query selects.
+/// Lists the devices that match the query.
 pub(super) async fn list(call: Call, query: Query) -> Answered {
     call.require(Scope::Devices, Access::Read).await?;
     let wanted = Wanted::read(&query)?;
@@ -53,7 +53,7 @@ pub(super) async fn list(call: Call, query: Query) -> Answered {
         let wanted = wanted.clone();
         let are_wanted = move |id: &str, device: &Device| wanted.include(id, device);
         let page = devices
-            // Each page has a request's time: a hundred thousand take longer than one.
+            // Each page gets a new deadline, because 100,000 devices take longer than one request timeout.
             .some(after.as_deref(), READ_AT_ONCE, are_wanted, call.edge.deadline())
             .await?;
         for device in &page.devices {
@@ -78,7 +78,7 @@ pub(super) async fn show(call: Call) -> Answered {
     Ok(Answer::json(StatusCode::OK, &shown(&device)))
 }
 
-/// Deletes a machine. Once that is answered, every node refuses it.
+/// Deletes a device. After the response, every node rejects it.
 pub(super) async fn delete(call: Call) -> Answered {
     call.require(Scope::Devices, Access::Write).await?;
     let (devices, deadline) = (&call.edge.devices, call.edge.deadline());
@@ -86,7 +86,7 @@ pub(super) async fn delete(call: Call) -> Answered {
     Ok(done())
 }
 
-/// Lets a machine do what is granted to it, or no longer.
+/// Gives or withdraws a device's approval.
 pub(super) async fn authorize(call: Call, body: TailscaleBody) -> Answered {
     call.require(Scope::Devices, Access::Write).await?;
     if !body.has("authorized") {
@@ -100,7 +100,7 @@ pub(super) async fn authorize(call: Call, body: TailscaleBody) -> Answered {
     Ok(done())
 }
 
-/// Replaces a machine's tags.
+/// Replaces a device's tags.
 pub(super) async fn set_tags(call: Call, body: TailscaleBody) -> Answered {
     call.require(Scope::Devices, Access::Write).await?;
     if !body.has("tags") {
@@ -121,7 +121,7 @@ pub(super) async fn set_tags(call: Call, body: TailscaleBody) -> Answered {
     Ok(done())
 }
 
-/// The id in the path. What can be none is nobody's, and is not looked for.
+/// The device ID in the path. A malformed one is not found, without a lookup.
 fn id(call: &Call) -> Result<&str, Refusal> {
     let id = Some(call.path("device")).filter(|id| Device::is_id(id));
     id.ok_or(Refusal::NotFound("device"))
@@ -157,11 +157,11 @@ fn shown(KnownDevice { id, device }: &KnownDevice) -> Shown<'_> {
     }
 }
 
-/// Which machines a query selects: of each field that it names, one of the values.
+/// A listing's filter. A device must match one of the values of every named field.
 #[derive(Clone, Default)]
 struct Wanted(BTreeMap<Selecting, Vec<String>>);
 
-/// By what they can be selected.
+/// The fields that a listing can filter by.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Selecting {
     Id,
@@ -178,7 +178,7 @@ impl Wanted {
         let mut wanted = BTreeMap::<_, Vec<String>>::new();
         for (name, value) in query.pairs() {
             let selecting = match name {
-                // All fields that there are, are in every answer.
+                // Responses always contain all fields.
                 "fields" => continue,
                 "id" | "nodeId" => Selecting::Id,
                 "name" | "hostname" => Selecting::Name,
@@ -187,7 +187,8 @@ impl Wanted {
                 "tags" => Selecting::Tags,
                 "authorized" => Selecting::Authorized,
                 "isEphemeral" => Selecting::IsEphemeral,
-                // To ignore it would be to answer with others than are meant, and somebody may delete what he reads here.
+                // Ignoring an unknown filter would return too many devices, and the client may go on to
+                // delete them.
                 _ => {
                     let help = "machines are selected by nodeId, hostname, os, user, tags, authorized and isEphemeral";
                     return Err(Refusal::invalid("query", help));

@@ -1,4 +1,4 @@
-//! Each refusal's status and body: `{"message": …}` always, for clients can read nothing else.
+//! The Tailscale API's errors. Every body has a `message`, because clients read nothing else.
 
 use axum::response::{IntoResponse, Response};
 use conclave_api::{
@@ -18,34 +18,34 @@ use serde_json::{Value, json};
 
 const LOG_TARGET: &str = "conclave::api::tailscale::errors";
 
-/// Why a request is not answered as asked. No message repeats what was presented.
+/// Why a Tailscale API request failed. No message quotes the presented credential.
 #[derive(Clone, Debug)]
 pub(super) enum Refusal {
-    /// What was presented is no key, or none any more, or none for this.
+    /// The credential is unknown, expired, deleted, or of a kind that this API does not accept.
     UnknownCaller,
-    /// The caller is known, and may not do this.
+    /// The caller is authenticated but not authorized.
     Denied(String),
-    /// Something that the request says is not what it has to be.
+    /// A body field or query parameter is invalid.
     Field { name: &'static str, help: String },
-    /// The body is no object.
+    /// The body is not a JSON object.
     NoObject(ObjectError),
-    /// There is no such thing.
+    /// The named kind of resource does not exist.
     NotFound(&'static str),
-    /// There is no such path.
+    /// The path matches no route.
     NoSuchPath,
-    /// The path is there, and has only these methods.
+    /// The route supports only these HTTP methods.
     NoSuchMethod { allowed: String },
     /// The body could not be read.
     Body(BodyError),
-    /// The caller is over his limits, or the node is.
+    /// The caller or the node is over a limit.
     NotAdmitted(NotAdmitted),
-    /// The operation was refused.
+    /// The service layer rejected the operation.
     Operation(OperationError),
-    /// An OAuth client gets no token.
+    /// A token request failed.
     Oauth { code: OauthError, help: String },
 }
 
-/// What RFC 6749 (5.2) calls refusals.
+/// The error codes of RFC 6749, section 5.2.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum OauthError {
     InvalidRequest,
@@ -55,7 +55,7 @@ pub(super) enum OauthError {
 }
 
 impl Refusal {
-    /// Something that the request says is not what it has to be.
+    /// The error for an invalid field or parameter.
     pub(super) fn invalid(name: &'static str, help: impl Into<String>) -> Self {
         let help = help.into();
         Self::Field { name, help }
@@ -133,7 +133,7 @@ fn unknown_caller() -> Answer {
     challenged(status, told(status, "API token invalid"))
 }
 
-/// Says to whom nobody is known by what one is.
+/// Adds `WWW-Authenticate` to a 401 response.
 fn challenged(status: StatusCode, answer: Answer) -> Answer {
     if status != StatusCode::UNAUTHORIZED {
         return answer;

@@ -1,5 +1,5 @@
-//! What a request says, in its body and its query. Missing fields, and those that are `null`, say nothing; unknown ones are
-//! ignored, as upstream does.
+//! Extractors for body fields and query parameters. As in Tailscale's API, `null` counts as absent and
+//! unknown fields are ignored.
 
 use super::errors::Refusal;
 use axum::extract::{FromRequest, Request};
@@ -14,10 +14,10 @@ use serde::de::DeserializeOwned;
 use std::sync::Arc;
 use zeroize::Zeroizing;
 
-/// The fields of an object. A handler's last argument.
+/// The fields of a JSON body. Must be a handler's last argument.
 pub(super) struct TailscaleBody(Fields);
 
-/// So many bytes a body has at most.
+/// The maximum size of a request body.
 const BODY_BYTES_MAX: usize = 64 << 10;
 
 impl FromRequest<Arc<Edge>> for TailscaleBody {
@@ -29,7 +29,7 @@ impl FromRequest<Arc<Edge>> for TailscaleBody {
     }
 }
 
-/// Reads a body, which is short in this API.
+/// Reads a body, within this API's smaller limit.
 pub(super) async fn read_body(edge: &Edge, arrival: &Arrival) -> Result<Zeroizing<Vec<u8>>, Refusal> {
     let limit_bytes = BODY_BYTES_MAX.min(edge.limits.body_bytes);
     let read = arrival.read_body(limit_bytes, edge.limits.body_timeout_ms);
@@ -37,34 +37,34 @@ pub(super) async fn read_body(edge: &Edge, arrival: &Arrival) -> Result<Zeroizin
 }
 
 impl TailscaleBody {
-    /// Whether a field is there, whatever it says.
+    /// Whether a field is present, even if it is `null`.
     pub(super) fn has(&self, name: &str) -> bool {
         self.0.has(name)
     }
 
-    /// An object in a field.
+    /// An object field.
     pub(super) fn object(&self, name: &'static str) -> Result<Option<Self>, Refusal> {
         let wrong = |_| Refusal::invalid(name, "has to be an object");
         let object = self.0.object(name).map_err(wrong)?;
         Ok(object.map(|object| Self(object.into())))
     }
 
-    /// Yes or no; nothing said is no.
+    /// A boolean field, false if absent.
     pub(super) fn flag(&self, name: &'static str) -> Result<bool, Refusal> {
         self.or_default(name, "has to be true or false")
     }
 
-    /// A text; nothing said is an empty one.
+    /// A string field, empty if absent.
     pub(super) fn text(&self, name: &'static str) -> Result<String, Refusal> {
         self.or_default(name, "has to be a text")
     }
 
-    /// A whole number of seconds; nothing said is 0.
+    /// A number of seconds, 0 if absent.
     pub(super) fn seconds(&self, name: &'static str) -> Result<u64, Refusal> {
         self.or_default(name, "has to be a whole number of seconds, and not negative")
     }
 
-    /// Tags; nothing said is none.
+    /// A list of tags, empty if absent.
     pub(super) fn tags(&self, name: &'static str) -> Result<Tags, Refusal> {
         let tags = self.texts(name)?;
         let tags = tags.iter().map(|text| text.parse::<Tag>());
@@ -74,7 +74,7 @@ impl TailscaleBody {
         Tags::new(tags).map_err(|error| Refusal::invalid(name, error.to_string()))
     }
 
-    /// Scopes; nothing said is none.
+    /// A list of scopes, empty if absent.
     pub(super) fn scopes(&self, name: &'static str) -> Result<Scopes, Refusal> {
         let scopes = Scopes::read(self.texts(name)?);
         scopes.map_err(|error| Refusal::invalid(name, error.to_string()))

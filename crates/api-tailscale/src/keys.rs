@@ -1,4 +1,4 @@
-//! Making, showing, changing and deleting keys.
+//! Handlers that create, read, update and delete keys and OAuth clients.
 
 use super::{
     Answered,
@@ -21,7 +21,8 @@ use hyper::{
 use serde_json::json;
 use std::{ops::ControlFlow, time::Duration};
 
-/// The caller's keys that live, as far as his scopes show them; with `all=true` everybody's, and OAuth clients as well.
+/// Lists the caller's valid keys, of the kinds that its scopes allow. With `all=true` it lists all owners'
+/// keys and OAuth clients too.
 pub(super) async fn list(call: Call, query: Query) -> Answered {
     let all = query_flag(&query, "all")?;
     let seen = KeyType::ALL.map(|kind| call.may(kind.scope(), Access::Read));
@@ -51,7 +52,7 @@ pub(super) async fn list(call: Call, query: Query) -> Answered {
     Ok(Answer::json(StatusCode::OK, &Listed { keys }))
 }
 
-/// Makes a key that enrols machines, or an OAuth client. Those that people call with are made by `conclave keys create-api`.
+/// Creates an auth key or an OAuth client. API keys are created by `conclave keys create-api`.
 pub(super) async fn create(call: Call, body: TailscaleBody) -> Answered {
     let key_type = body.text("keyType")?;
     match key_type.as_str() {
@@ -110,7 +111,8 @@ async fn create_auth_key(call: &Call, body: &TailscaleBody) -> Answered {
     answer_with_secret(leases.make_key(&call.caller, key, lifetime, deadline).await?)
 }
 
-/// What is known of a key, also for a while after its end. Every key may see itself.
+/// Returns a key's metadata, which is retained for a while after the key expires or is deleted. Every key may
+/// read its own.
 pub(super) async fn show(call: Call) -> Answered {
     let key = find(&call, Access::Read).await?;
     let (leases, deadline) = (&call.edge.leases, call.edge.deadline());
@@ -118,7 +120,7 @@ pub(super) async fn show(call: Call) -> Answered {
     answer(&key)
 }
 
-/// Changes an OAuth client.
+/// Updates an OAuth client.
 pub(super) async fn change(call: Call, body: TailscaleBody) -> Answered {
     if !["", "client"].contains(&body.text("keyType")?.as_str()) {
         return Err(Refusal::invalid(
@@ -140,7 +142,7 @@ pub(super) async fn change(call: Call, body: TailscaleBody) -> Answered {
     answer(&changed.into())
 }
 
-/// Deletes a key. Once that is answered, no node lets its holder do anything.
+/// Deletes a key. After the response, every node rejects it.
 pub(super) async fn delete(call: Call) -> Answered {
     let key = find(&call, Access::Write).await?;
     if key.deleted_ms.is_none() {
@@ -150,7 +152,7 @@ pub(super) async fn delete(call: Call) -> Answered {
     Ok(Answer::json(StatusCode::OK, &json!({})))
 }
 
-/// The key that the path names, if the caller's scopes reach it.
+/// The key that the path names, if the caller's scopes cover its kind.
 async fn find(call: &Call, access: Access) -> Result<KnownKey, Refusal> {
     let id = call.path("key");
     let found = call.edge.leases.known_key(id, call.edge.deadline()).await?;
@@ -158,7 +160,7 @@ async fn find(call: &Call, access: Access) -> Result<KnownKey, Refusal> {
     let is_own = access == Access::Read && id == &*call.holder.key_id;
     let is_reached = |kind: KeyType| call.may(kind.scope(), access);
     if !is_own && !KeyType::ALL.into_iter().any(is_reached) {
-        // Not even whether there is such a key.
+        // A caller without any key scope must not learn whether the key exists.
         call.require(kind.unwrap_or(KeyType::Auth).scope(), access)
             .await?;
     }
@@ -213,7 +215,7 @@ fn answer(key: &KnownKey) -> Answered {
     Ok(Answer::json(StatusCode::OK, &shown))
 }
 
-/// The only answer that has what is presented.
+/// The response to a creation, which is the only one that contains the key's secret.
 fn answer_with_secret(made: Granted<ApiKey>) -> Answered {
     let key = KnownKey::from(made.lease);
     let shown = shown(&key, Some(&made.bearer)).ok_or_else(|| {

@@ -1,16 +1,16 @@
-//! Tailscale's API of keys and machines (v2).
+//! The keys and devices part of Tailscale's API (v2).
 //!
-//! | file       | idea                                                              |
-//! |------------|-------------------------------------------------------------------|
-//! | `caller`   | who calls, by the key or token that is presented, and what he may |
-//! | `fields`   | what a request says, in its body and its query                    |
-//! | `errors`   | each refusal's status and body                                    |
-//! | `keys`     | making, showing, changing and deleting keys                       |
-//! | `shown_key` | keys as callers read them                                        |
-//! | `oauth`    | tokens for OAuth clients                                          |
-//! | `devices`  | the machines that joined                                          |
+//! | module | purpose |
+//! |---|---|
+//! | `caller` | authentication by key or token, and scope checks |
+//! | `fields` | body fields and query parameters |
+//! | `errors` | error statuses and bodies |
+//! | `keys` | creating, reading, updating and deleting keys |
+//! | `key_view` | the JSON of a key |
+//! | `oauth` | the OAuth token endpoint |
+//! | `devices` | managing devices |
 //!
-//! Differences from upstream and their reasons are in `docs/api/tailscale-keys.md`.
+//! `docs/api/tailscale-keys.md` lists the differences from Tailscale.
 //!
 //! May depend on `conclave-api` and the crates below it, never on another API.
 
@@ -29,10 +29,9 @@ use errors::Refusal;
 use std::sync::Arc;
 
 type Routes = routes::Routes<Refusal>;
-/// What a handler answers.
 type Answered = Result<Answer, Refusal>;
 
-/// Its routes.
+/// The routes of the Tailscale API.
 pub fn router() -> Router<Arc<Edge>> {
     let routes = Routes::below("")
         .get("/tailnet/{tailnet}/keys", List, keys::list)
@@ -51,5 +50,5 @@ pub fn router() -> Router<Arc<Edge>> {
         .route("/api/v2/", routes::nothing::<Refusal>())
 }
 
-/// Below it everything is answered as this API answers.
+/// Every path under this prefix, even an unknown one, gets a response in this API's format.
 const PREFIX: &str = "/api/v2";

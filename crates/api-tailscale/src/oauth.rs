@@ -1,4 +1,5 @@
-//! Tokens for OAuth clients (RFC 6749, 4.4): whoever presents a client's secret gets one for an hour.
+//! The OAuth token endpoint (client credentials grant, RFC 6749, section 4.4). It exchanges a client secret
+//! for a token that is valid for an hour.
 
 use super::{
     Answered,
@@ -29,7 +30,7 @@ use serde::Serialize;
 use std::sync::Arc;
 use zeroize::Zeroizing;
 
-/// A client that is known by its secret, and what else its request says.
+/// A token request from an authenticated OAuth client.
 pub(super) struct Asking {
     edge: Arc<Edge>,
     caller: Caller,
@@ -46,14 +47,14 @@ struct Token<'a> {
     scope: String,
 }
 
-/// Who asks stands in the body, where it does not stand in a header: so it is read before anybody is known.
+/// The client secret may be in the body, so here the body is read before authentication.
 impl FromRequest<Arc<Edge>> for Asking {
     type Rejection = Refusal;
 
     async fn from_request(request: Request, edge: &Arc<Edge>) -> Result<Self, Refusal> {
         let (parts, _) = request.into_parts();
         let deadline = edge.deadline();
-        // Without its keys a node knows nobody, and must not say that there is none.
+        // A sealed node cannot look up clients, and must not report that the client is unknown.
         let keyring = edge.sealer.keyring_by(deadline).await;
         keyring.map_err(OperationError::from)?;
         let arrival = Arrival::of(&parts.extensions);
@@ -68,7 +69,7 @@ impl FromRequest<Arc<Edge>> for Asking {
             .await?;
         let Some((client_id, client, basis)) = found else {
             edge.guesses.count(from);
-            // It is logged and counted there.
+            // Called only to log and count the failure.
             let _ = admit(edge, &parts, Err(Unidentified::TokenUnknown));
             let help = "there is no OAuth client with this secret, or no longer";
             return Err(refused(OauthError::InvalidClient, help));
@@ -98,7 +99,7 @@ fn admit(edge: &Edge, parts: &Parts, identified: Result<Identity, Unidentified>)
     Ok(admitted?)
 }
 
-/// Gives the client a token with all that it has, or with the scopes and tags that it asks for.
+/// Issues a token with the requested scopes and tags, or by default with all of the client's.
 pub(super) async fn token(asking: Asking) -> Answered {
     let Asking {
         edge,
@@ -114,7 +115,7 @@ pub(super) async fn token(asking: Asking) -> Answered {
         .make_token(&caller, (&client_id, client.tokens), rights, edge.deadline())
         .await;
     let made = made.map_err(|error| match error {
-        // The client was changed meanwhile: whoever asks again comes after that.
+        // The client was changed concurrently. A retry sees the new version.
         OperationError::NotFound => OperationError::JudgedAnew,
         error => error,
     })?;
@@ -129,13 +130,13 @@ pub(super) async fn token(asking: Asking) -> Answered {
         .with_header(PRAGMA, HeaderValue::from_static("no-cache")))
 }
 
-/// What a request's form says.
+/// The form fields of a token request.
 struct Form {
     grant_type: Option<String>,
     scope: Option<String>,
     tags: Option<String>,
-    /// What is there for a client's id is not looked at: its secret says which one it is, and Tailscale's own programs send
-    /// some text.
+    /// The secret alone identifies the client. `client_id` is ignored, because Tailscale's own tools send
+    /// arbitrary text in it.
     client_secret: Option<Zeroizing<String>>,
 }
 
@@ -175,7 +176,8 @@ fn secret(headers: &HeaderMap, form: &Form) -> Result<Zeroizing<String>, Refusal
             let help = "the client's secret stands in the form and in a header: one is enough";
             Err(refused(OauthError::InvalidRequest, help))
         }
-        // Both are encoded once more there (2.3.1), and neither has anything that this would change.
+        // Section 2.3.1 form-encodes the user and password, but a valid secret has no character that this
+        // changes.
         (Some((_, password)), None) => Ok(password),
         (None, Some(secret)) => Ok(secret),
         (None, None) => {
@@ -185,9 +187,9 @@ fn secret(headers: &HeaderMap, form: &Form) -> Result<Zeroizing<String>, Refusal
     }
 }
 
-/// What the token is to have: what is asked for, if the client has it.
+/// The token's scopes and tags: the requested ones, which the client must have.
 fn wanted(form: &Form, held: &TailnetRights) -> Result<TailnetRights, Refusal> {
-    // Tailscale's own examples say none.
+    // `grant_type` is optional, because Tailscale's own examples omit it.
     if form
         .grant_type
         .as_deref()

@@ -1,4 +1,4 @@
-//! Keys as callers read them, and their kinds.
+//! The JSON of a key in responses, and the key types.
 
 use conclave_api::state_time;
 use conclave_proto::tailnet_rights::Scope;
@@ -6,20 +6,20 @@ use conclave_service::leases::{Allowed, ApiKey, KnownKey};
 use conclave_types::name::Tags;
 use serde::Serialize;
 
-/// A key, as callers read it. What there is not is left out: Go takes no empty text for a time.
+/// A key in a response. Absent values are omitted, because Go cannot parse an empty string as a time.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct Shown<'a> {
     id: &'a str,
     key_type: &'static str,
-    /// What is presented. Only once.
+    /// The key's secret. Only in the response to its creation.
     #[serde(skip_serializing_if = "Option::is_none")]
     key: Option<&'a str>,
     description: &'a str,
     created: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     expires: Option<String>,
-    /// From its making to its end.
+    /// The time from creation to expiry.
     #[serde(skip_serializing_if = "Option::is_none")]
     expiry_seconds: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -62,7 +62,7 @@ fn are_none(tags: &Option<&Tags>) -> bool {
     tags.is_none_or(Tags::is_empty)
 }
 
-/// The kinds of keys, each with the scope of whoever deals with it.
+/// The key types. Managing each requires its own scope.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum KeyType {
     Auth,
@@ -73,7 +73,7 @@ pub(super) enum KeyType {
 impl KeyType {
     pub(super) const ALL: [Self; 3] = [Self::Auth, Self::Api, Self::Client];
 
-    /// `None`: it is a key of another API.
+    /// `None` for a Scaleway key.
     pub(super) fn of(key: &ApiKey) -> Option<Self> {
         match key.allows {
             Allowed::Project(_) => None,
@@ -100,7 +100,7 @@ impl KeyType {
     }
 }
 
-/// `None`: it is another API's.
+/// Builds the response for a key. `None` for a Scaleway key.
 pub(super) fn shown<'a>(key: &'a KnownKey, secret: Option<&'a str>) -> Option<Shown<'a>> {
     let kind = KeyType::of(&key.key)?;
     let rights = match &key.key.allows {
