@@ -1,5 +1,5 @@
-//! The requests of a connection: worked on, then answered, then gone. It ends when it idles, and when a peer does not
-//! take its answers.
+//! Tracks a connection's in-flight requests and unsent responses, so that the connection can be closed when
+//! it is idle or when the peer stops reading.
 
 use super::arrival::Arrival;
 use axum::body::Body;
@@ -15,35 +15,35 @@ use std::{
 use tokio::{sync::Notify, time::Instant};
 use tracing::Span;
 
-/// What one connection is busy with.
+/// The request activity of one connection.
 pub(super) struct Activity {
     state: Mutex<ActivityState>,
     first_request: Notify,
 }
 
 struct ActivityState {
-    /// Requests whose answers were not sent yet.
+    /// The number of requests whose responses have not been sent yet.
     in_flight: usize,
-    /// When the last of them ended.
+    /// When the last request finished.
     last_end: Instant,
-    /// Since when answers, or parts of them, wait to be sent, the oldest first.
+    /// The number and queueing time of each unsent response or chunk, oldest first.
     unsent: VecDeque<(u64, Instant)>,
-    /// How many of them there were.
+    /// The number of responses and chunks queued so far.
     answered: u64,
     has_had_request: bool,
     /// A request was answered while the client may still have been sending its body.
     has_unread_body: bool,
 }
 
-/// A request until its answer was sent, or its caller wants none any more.
+/// A guard that counts a request as in flight until its response is sent or the client cancels it.
 pub(super) struct Busy {
     activity: Arc<Activity>,
-    /// Once it is answered: what it holds is given back with its last byte.
+    /// Set once there is a response. It holds the request's slot until the last byte is sent.
     arrival: Option<Arc<Arrival>>,
 }
 
-/// An answer on its way to the peer. A part of it waits until its bytes were sent and the next is asked for: a peer
-/// that leaves no room for more is not waited for either.
+/// A response body that tracks its unsent chunks. A chunk counts as unsent until its bytes are written and
+/// hyper polls for the next one, so a peer that grants no more flow-control window also times out.
 pub(super) struct Sending {
     body: Body,
     waiting: Option<Arc<Waiting>>,
@@ -53,13 +53,13 @@ pub(super) struct Sending {
     busy: Arc<Busy>,
 }
 
-/// An answer, or a part of one, that waits to be sent, until dropped.
+/// A guard that marks a response or chunk as unsent until it is dropped.
 struct Waiting {
     busy: Arc<Busy>,
     number: u64,
 }
 
-/// Its bytes, which live until they were handed to TLS, or their stream ended.
+/// A chunk's bytes. They are dropped when they have been passed to TLS, or when their stream closes.
 struct Unsent {
     bytes: Bytes,
     _waiting: Arc<Waiting>,
@@ -92,13 +92,13 @@ impl Activity {
         }
     }
 
-    /// Since when there is no request; `None`: there is one.
+    /// When the connection became idle. `None` while a request is in flight.
     pub(super) fn idle_since(&self) -> Option<Instant> {
         let state = self.state();
         (state.in_flight == 0).then_some(state.last_end)
     }
 
-    /// Since when the oldest answer waits to be sent.
+    /// When the oldest unsent response was queued.
     pub(super) fn unsent_since(&self) -> Option<Instant> {
         self.state().unsent.front().map(|(_, since)| *since)
     }
@@ -129,8 +129,8 @@ impl Busy {
 }
 
 impl Sending {
-    /// The request is answered with this, and ends with it. What is made while it is sent gives back its request's slot
-    /// as it begins: what bounds such answers is the number of streams.
+    /// Wraps a request's response body; the request ends when it is dropped. A streamed body releases the
+    /// request's slot immediately, because the limit on open streams bounds it instead.
     pub(super) fn new(mut busy: Busy, arrival: Arc<Arrival>, body: Body) -> Self {
         let span = if hyper::body::Body::size_hint(&body).exact().is_none() {
             arrival.give_back();
@@ -162,7 +162,7 @@ impl Waiting {
         })
     }
 
-    /// Waits as long as these bytes.
+    /// Keeps this guard alive as long as the bytes.
     fn with(self: Arc<Self>, bytes: Bytes) -> Bytes {
         Bytes::from_owner(Unsent {
             bytes,
@@ -181,7 +181,8 @@ impl hyper::body::Body for Sending {
     ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
         let answer = self.get_mut();
         let _entered = answer.span.enter();
-        // The first part has waited since there is an answer. Each other begins to once it is made.
+        // The first chunk counts as unsent from when the response was created, each later one from when it is
+        // produced.
         let has_begun = mem::replace(&mut answer.has_begun, true);
         let waiting = answer.waiting.take().filter(|_| !has_begun);
         let Some(part) = ready!(Pin::new(&mut answer.body).poll_frame(context)?) else {

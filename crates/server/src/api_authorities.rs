@@ -1,5 +1,5 @@
-//! By what clients know this cluster's nodes: the authorities behind the API's certificates. Machines that join keep them,
-//! and take up new ones before these are needed.
+//! Finds the CA certificates with which clients verify the nodes' API certificates. Devices store them, and
+//! so learn a new CA before it is used.
 
 use conclave_config::TlsSection;
 use conclave_files::pem;
@@ -8,14 +8,14 @@ use rustls_pki_types::CertificateDer;
 use std::path::PathBuf;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
-/// Reads them from the files that the node's own certificates are in.
+/// Reads the API's CA certificates from the node's TLS files.
 pub struct ApiAuthorities {
     certificate: PathBuf,
     node_authority: PathBuf,
 }
 
 impl ApiAuthorities {
-    /// Of these files.
+    /// Uses the files of the `[tls]` section.
     pub fn new(files: &TlsSection) -> Self {
         Self {
             certificate: files.api_certificate.clone(),
@@ -23,10 +23,11 @@ impl ApiAuthorities {
         }
     }
 
-    /// By PEM: the node CA with all of its bundle, if it signed the API's certificate; else what ends the API's own chain.
-    /// `None`: another authority signed it, and clients were told which by whoever runs it.
+    /// The CA certificates in PEM: the whole node CA bundle if it signed the API certificate, or else the
+    /// root at the end of the API's own chain. `None` for any other CA, which the operator distributes to
+    /// clients.
     ///
-    /// The files are short, and read at each call: so what was replaced counts without a reload.
+    /// The files are small and are read on every call, so a replacement takes effect without a reload.
     pub fn by_pem(&self) -> Option<String> {
         let chain = pem::certificates(&self.certificate).ok()?;
         let last = chain.last()?;

@@ -1,8 +1,8 @@
-//! A request, from its first byte until its answer was sent: what is known of it before anybody asks what it wants. It
-//! rides in the request's extensions.
+//! The per-request context, which lives in the request's extensions until the response is sent: connection,
+//! request ID, concurrency slot and body.
 //!
-//! Its body does not go through the router, but waits here, for two reasons. Whoever reads it is held to the limits and
-//! leaves no copy; and what nobody read can be read away once the answer is there.
+//! The body is held here instead of passing through the router, for two reasons. Every reader is then subject
+//! to the limits and leaves no unzeroized copy, and an unread body can be drained after the handler returns.
 
 use super::{
     entrance::{Refused, Verdict},
@@ -31,47 +31,47 @@ use tokio::time::{sleep, timeout};
 use tracing::Span;
 use zeroize::Zeroizing;
 
-/// So much of a body that nobody wants is read away, within so long.
+/// The size and time limits for draining an unread body.
 const DISCARDED_BYTES: usize = 16 * 1024;
 const DISCARD_TIMEOUT: Duration = Duration::from_millis(200);
 
-/// One request.
+/// The context of one request.
 pub struct Arrival {
-    /// The connection that it came by.
+    /// The connection on which the request arrived.
     pub connection: Arc<ConnectionIdentity>,
-    /// Its id: in the answer, in logs, in the sealed audit record.
+    /// The request ID, which appears in the response, in log lines and in the encrypted audit entry.
     pub request_id: Arc<str>,
     /// Entered while the request is handled, so that log lines have its id.
     pub(super) span: Span,
-    /// What the entrance says of it.
+    /// The results of the `Host` and `Origin` checks.
     entrance: Verdict,
-    /// Whether it sends its body only when it is told to go on.
+    /// Whether the request has `Expect`, so that the client waits before sending the body.
     asks_first: bool,
-    /// Whether it waits for its body: then nothing was begun yet.
+    /// Whether the handler is waiting for the body, and so has not started any operation.
     is_reading: AtomicBool,
     state: Mutex<State>,
 }
 
 struct State {
-    /// What is not read of it.
+    /// The body, until it is read.
     body: Option<Body>,
-    /// Its slot, once it was admitted.
+    /// The concurrency slot, once the request is admitted.
     slot: Option<Slot>,
     asked: Asked,
 }
 
-/// What is asked, as far as that is known from the route.
+/// How a request's route is labelled in metrics and the audit log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Asked {
     /// The API's name.
     pub api: &'static str,
-    /// As what the metrics count it.
+    /// The `action` label in metrics.
     pub counted: Option<&'static str>,
-    /// As what the audit records it.
+    /// The action in audit entries.
     pub action: Option<Action>,
 }
 
-/// Why a body was not read.
+/// Why a body could not be read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum BodyError {
     #[error(
@@ -107,12 +107,12 @@ impl Arrival {
         })
     }
 
-    /// That of a request with these extensions.
+    /// The context of the request that has these extensions.
     pub fn of(extensions: &Extensions) -> &Arc<Self> {
         extensions.get().expect("the server gives each request its own")
     }
 
-    /// Whether it may come in; `by_any_name`: also if it asks for a host that is none of this node's.
+    /// Fails if the `Host` or `Origin` check failed. With `by_any_name`, any `Host` is accepted.
     pub fn enter(&self, by_any_name: bool) -> Result<(), Refused> {
         if by_any_name {
             self.entrance.page
@@ -121,27 +121,27 @@ impl Arrival {
         }
     }
 
-    /// Says what is asked.
+    /// Sets the route's labels.
     pub fn asks(&self, asked: Asked) {
         self.state().asked = asked;
     }
 
-    /// Says as what it is counted, unless its route has done so.
+    /// Sets the `action` label for metrics, unless the route already has.
     pub fn count_as(&self, counted: &'static str) {
         self.state().asked.counted.get_or_insert(counted);
     }
 
-    /// What is asked.
+    /// The route's labels.
     pub fn asked(&self) -> Asked {
         self.state().asked
     }
 
-    /// Keeps the slot until the answer was sent.
+    /// Holds the slot until the response is sent.
     pub fn keep(&self, slot: Slot) {
         self.state().slot = Some(slot);
     }
 
-    /// Makes room for an answer of so many bytes, until it was sent.
+    /// Reserves memory budget for a response of this size until it is sent.
     pub fn make_room(&self, answer_bytes: usize) -> Result<(), NoRoom> {
         match &mut self.state().slot {
             Some(slot) => slot.make_room(answer_bytes),
@@ -149,7 +149,7 @@ impl Arrival {
         }
     }
 
-    /// Gives the slot back before the answer was sent.
+    /// Releases the slot before the response is sent.
     pub(super) fn give_back(&self) {
         self.state().slot = None;
     }
@@ -158,9 +158,10 @@ impl Arrival {
         self.is_reading.load(Ordering::Relaxed)
     }
 
-    /// Reads the body whole, within these limits of bytes and time. Once: afterwards there is none.
+    /// Reads the whole body within these size and time limits. A second call returns an empty body.
     ///
-    /// A large body of an unauthenticated caller may be returned after a delay, which is not part of the time limit.
+    /// A large body of an unauthenticated caller may be returned after a delay, which is not part of the time
+    /// limit.
     pub async fn read_body(
         &self,
         limit_bytes: usize,
@@ -193,16 +194,16 @@ impl Arrival {
         slot.map_or(Duration::ZERO, |slot| slot.charge_body(body_bytes))
     }
 
-    /// Reads away what is left of a small body, so that whoever was refused unread hears why: with the
-    /// rest unread, HTTP/1 closes the connection, and HTTP/2 resets the stream and after about a
-    /// thousand of those closes the connection too.
+    /// Drains the rest of a small body, so that a client whose request was rejected early gets the response.
+    /// With an unread body, HTTP/1 closes the connection, and HTTP/2 resets the stream and closes the
+    /// connection after about a thousand resets.
     ///
     /// Returns false if the client may still be sending.
     pub(super) async fn discard_body(&self) -> bool {
         let Some(mut body) = self.take_body().filter(|body| !body.is_end_stream()) else {
             return true;
         };
-        // Whoever asks first has sent nothing, and is not to be told to go on.
+        // A client that sent `Expect` has sent no body yet, and reading would tell it to continue.
         if self.asks_first || body.size_hint().lower() > DISCARDED_BYTES as u64 {
             return false;
         }
@@ -217,7 +218,7 @@ impl Arrival {
             }
             true
         };
-        // On the heap: almost every body was read.
+        // Boxed, because nearly every body has already been read.
         Box::pin(timeout(DISCARD_TIMEOUT, reading)).await.unwrap_or(false)
     }
 
@@ -231,21 +232,21 @@ impl Arrival {
 }
 
 impl Asked {
-    /// What nobody answered.
+    /// The labels of a request that no route handled.
     pub(super) const UNKNOWN: Self = Self {
         api: "unknown",
         counted: Some("unknown"),
         action: None,
     };
 
-    /// As what the metrics count it.
+    /// The `action` label in metrics.
     pub(super) fn label(self) -> &'static str {
         self.counted.unwrap_or("none")
     }
 }
 
-/// Looks at it twice. The connection gives a body only once it was asked for, also one that has come already: no timer is
-/// worth setting for that.
+/// Polls a future twice, with a yield in between. hyper delivers a body only after it is first polled, even
+/// if it has already arrived, and that common case should not need a timer.
 async fn twice<F: Future>(mut reading: Pin<&mut F>) -> Option<F::Output> {
     let mut is_first = true;
     poll_fn(|context| match reading.as_mut().poll(context) {
@@ -264,8 +265,8 @@ async fn read_whole(body: &mut Body, limit_bytes: usize) -> Result<Zeroizing<Vec
     if expected.lower() > limit_bytes as u64 {
         return Err(BodyError::TooLarge { limit_bytes });
     }
-    // Of the announced size where that is known, so that the buffer never moves and leaves no
-    // copy behind.
+    // Allocate the announced size if it is known, so that the buffer never reallocates and leaves a copy
+    // behind.
     let capacity = expected.exact().map_or(4096, |bytes| bytes as usize);
     let mut whole = Zeroizing::new(Vec::with_capacity(capacity));
     while let Some(frame) = body.frame().await {
@@ -305,7 +306,7 @@ pub(super) mod tests {
     use http_body_util::StreamBody;
     use hyper::body::Frame;
 
-    /// A request that has come in with this body.
+    /// The context of a request with this body.
     pub(crate) fn arrival(body: Body) -> Arc<Arrival> {
         let address = "127.0.0.1:1".parse().unwrap();
         let connection = Arc::new(ConnectionIdentity::new(address, address, None));

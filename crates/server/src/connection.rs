@@ -1,5 +1,5 @@
-//! One connection from its first byte to its last: the handshake, requests, and every way in which
-//! a slow, silent or confused peer could hold it open.
+//! Serves one connection: the TLS handshake, its requests, and the timeouts that keep a slow, silent or
+//! confused peer from holding it open.
 
 use super::{
     activity::Activity,
@@ -38,11 +38,11 @@ use tokio_util::sync::CancellationToken;
 
 const LOG_TARGET: &str = "conclave::server::connection";
 
-/// When a connection has to end.
+/// The events that close a connection from the server's side.
 pub(super) struct Ending {
-    /// It finishes what it carries, and takes nothing more.
+    /// Cancelled at shutdown. The connection finishes its requests and accepts no more.
     pub(super) gracefully: CancellationToken,
-    /// The certificates that it is accepted with were replaced, or refuse its client.
+    /// A reload of the certificates closes the connection too, and may reject its client.
     pub(super) tls: Arc<Tls>,
     pub(super) in_use: Arc<InUse>,
 }
@@ -78,7 +78,7 @@ pub(super) async fn serve(
         let rest = certificate.not_after.duration_since(SystemTime::now());
         Instant::now() + rest.unwrap_or_default().min(LONGEST_LIFETIME)
     });
-    // Anybody can show that of a machine: whether it is one is said with each request.
+    // Anyone can present a device certificate, because it is verified per request and not in the handshake.
     let vouched_for = certificate.filter(|certificate| !certificate.is_device());
     let shown = vouched_for.map(|certificate| {
         ending.tls.certificates.in_use(
@@ -101,7 +101,8 @@ pub(super) async fn serve(
         }
         Signal::ClientRefused
     };
-    // The handshake was judged by the files as they were when it began, and a request may have come with its end.
+    // The handshake used the files as of its start, and a request may already be buffered, so check for a
+    // reload before serving.
     let mut client_refused = client_refused.boxed();
     if unconstrained(&mut client_refused).now_or_never().is_some() {
         return refused(remote, CLIENT_REFUSED);
@@ -190,28 +191,28 @@ async fn linger(mut socket: TcpStream) -> io::Result<u64> {
     tokio::io::copy(&mut socket.take(LINGER_BYTES_MAX), &mut tokio::io::sink()).await
 }
 
-/// What may end a connection from outside.
+/// The external events that close a connection.
 type Signals<'a> = FuturesUnordered<BoxFuture<'a, Signal>>;
 
 enum Signal {
-    /// It finishes what it carries, and takes nothing more.
+    /// Finish the current requests and accept no more.
     End,
-    /// It ends within a second.
+    /// The client's certificate became invalid. Close within a second.
     ClientRefused,
 }
 
 const CLIENT_REFUSED: &str = "the client's certificate was revoked, or its CA withdrawn";
-/// Requests of one HTTP/2 connection at a time, those included whose answers are not sent yet.
+/// The maximum number of concurrent requests on one HTTP/2 connection, including those with unsent responses.
 const MAX_STREAMS: u32 = 64;
-/// How long a peer may take for the last words to it, and one that is refused for what it began.
+/// How long a peer may take to read a final error, and how long a rejected client's requests may still run.
 const FAREWELL: Duration = Duration::from_secs(1);
 /// Limits for discarding a request body after the response was sent.
 const LINGER_TIMEOUT: Duration = Duration::from_secs(5);
 const LINGER_BYTES_MAX: u64 = 64 << 20;
-/// How long any connection may stay.
+/// The cap on a certificate's remaining lifetime when the connection's expiry is computed.
 const LONGEST_LIFETIME: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 
-/// Completes the TLS handshake. A peer that speaks plain HTTP is told so in plain HTTP.
+/// Completes the TLS handshake. A peer that sends plain HTTP gets an explanation in plain HTTP.
 async fn handshake(mut stream: TcpStream, config: Arc<ServerConfig>) -> io::Result<TlsStream<TcpStream>> {
     let mut first = [0; HEAD.len()];
     if stream.peek(&mut first).await? > 0 && first[0].is_ascii_uppercase() {
@@ -223,10 +224,11 @@ async fn handshake(mut stream: TcpStream, config: Arc<ServerConfig>) -> io::Resu
     TlsAcceptor::from(config).accept(stream).await
 }
 
-/// How a request for the head alone begins.
+/// The start of a HEAD request.
 const HEAD: &[u8] = b"HEAD ";
 
-/// Answers a request that begins with this outside of HTTP's machinery, and waits until the peer closes.
+/// Writes an HTTP error directly to the stream, and waits until the peer closes it. `request` is the start of
+/// the request.
 async fn dismiss(
     mut stream: impl AsyncRead + AsyncWrite + Unpin,
     request: &[u8],
@@ -268,9 +270,11 @@ fn abandoned(remote: SocketAddr) {
     }
 }
 
-/// Runs a connection. When it has to end, or idles, it is asked to end gracefully, and is dropped
-/// when it does not within the grace: a peer may never confirm that it heard. It is dropped at once
-/// when an answer cannot be sent for too long. Returns the error that ended it, if one did.
+/// Polls a connection until it closes, and returns the error that closed it, if any.
+///
+/// On a signal or when idle, the connection is shut down gracefully, and dropped after the grace period
+/// because the peer may never acknowledge that. It is dropped immediately if a response stays unsent for too
+/// long.
 async fn drive<C: GracefulConnection>(
     mut connection: Pin<&mut C>,
     wakes: &Wakes,
@@ -313,9 +317,9 @@ async fn drive<C: GracefulConnection>(
         };
         let signal = tokio::select! {
             biased;
-            // An error is the peer's: a reset, a malformed request that was answered 400.
+            // An error here is the peer's fault: a reset, or a malformed request that got a 400.
             ended = poll_fn(|context| wakes.poll_connection(connection.as_mut(), context)) => return ended.err(),
-            // It has its say also where the peer sends faster than it is answered.
+            // Unconstrained, so that signals are seen even if a flooding peer uses up the task's budget.
             signal = wakes.other(unconstrained(signal)) => signal,
         };
         match signal {

@@ -1,21 +1,20 @@
-//! What every route refuses before the caller is identified: requests for another host (a page that
-//! pointed its own name at us), from an origin that isn't listed, or sent across sites by a browser. Only how the
-//! node stands is told whatever host is asked for, and even if none is: load balancers check by address, by a name
-//! of their own, or as in HTTP/1.0.
+//! The checks that every request passes before authentication. They reject an unknown `Host` (DNS rebinding),
+//! an `Origin` that is not listed, and a browser's cross-site request. Health checks accept any `Host` or
+//! none, because load balancers probe by address, by their own name, or with HTTP/1.0.
 
 use hyper::{HeaderMap, StatusCode, Uri, header};
 use std::net::IpAddr;
 
-/// Which hosts and origins may come in, as configured.
+/// The allowed hosts and origins.
 #[derive(Clone, Debug, Default)]
 pub struct Entrance {
-    /// Host names, in lower case. One that begins with `*.` allows one more label.
+    /// Host names in lower case. A leading `*.` matches one label.
     pub hosts: Vec<String>,
     /// Values of `Origin`.
     pub origins: Vec<String>,
 }
 
-/// Why a request may not come in.
+/// Why a request was rejected before authentication.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Refused {
     Host,
@@ -23,18 +22,18 @@ pub enum Refused {
     CrossSite,
 }
 
-/// What is said of a request. Which of it counts depends on what is asked for.
+/// The results of both checks. The route decides which of them apply.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Verdict {
-    /// Of the host that it asks for.
+    /// The result of the `Host` check.
     pub(super) host: Result<(), Refused>,
-    /// Of the page that a browser sent it for, if one did.
+    /// The result of the `Origin` and cross-site checks.
     pub(super) page: Result<(), Refused>,
 }
 
 impl Entrance {
-    /// Looks at a request that arrived at the address `local`. The names that the listener's `certificate`
-    /// gives it, in lower case, may come in as well.
+    /// Runs the checks on a request that arrived at the address `local`. The names in the listener's
+    /// `certificate`, in lower case, are allowed hosts too.
     pub(super) fn look_at(
         &self,
         uri: &Uri,
@@ -48,7 +47,7 @@ impl Entrance {
         }
     }
 
-    /// As [`Self::look_at`], where all of it counts.
+    /// Runs the checks and fails if any of them does.
     pub fn check(
         &self,
         uri: &Uri,
@@ -89,7 +88,7 @@ impl Entrance {
         if !origins.all(|origin| is_listed(origin.as_bytes())) {
             return Err(Refused::Origin);
         }
-        // A page of a sibling domain, or of another port, is foreign too.
+        // A page on a sibling domain or another port (`same-site`) is foreign too.
         let is_foreign = |site: &[u8]| {
             [&b"cross-site"[..], b"same-site"]
                 .iter()
@@ -111,7 +110,7 @@ impl Entrance {
             return address.to_canonical() == local.to_canonical()
                 || served.any(|served| served.parse() == Ok(address));
         }
-        // No name server can point this name at us from elsewhere.
+        // DNS rebinding cannot make `localhost` resolve to this node.
         if name == "localhost" && local.is_loopback() {
             return true;
         }
@@ -125,7 +124,7 @@ impl Entrance {
 }
 
 impl Refused {
-    /// The answer's.
+    /// The HTTP status of the response.
     pub fn status(self) -> StatusCode {
         match self {
             Self::Host => StatusCode::MISDIRECTED_REQUEST,
@@ -133,7 +132,7 @@ impl Refused {
         }
     }
 
-    /// For the caller.
+    /// The message for the client.
     pub fn message(self) -> &'static str {
         match self {
             Self::Host => "this host is not served here; add it to api.allowed_hosts if it should be",

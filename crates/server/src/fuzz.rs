@@ -1,15 +1,15 @@
-//! Any host, origin and site at the entrance.
+//! Fuzz test of the `Host`, `Origin` and cross-site checks.
 
 use super::entrance::Entrance;
 use conclave_fuzz::{explore, header, in_bounded_memory};
 use hyper::{HeaderMap, Uri, header::HeaderValue};
 
-/// The names that may come in here.
+/// The allowed hosts.
 const HOSTS: [&str; 3] = ["vault.example", "10.1.1.1", "*.pods.example"];
-/// The one origin.
+/// The only allowed origin.
 const ORIGIN: &str = "https://ui.example";
 
-/// A URI, then headers, a line each.
+/// The input is a URI and then one header per line.
 #[test]
 fn entrances() {
     let seeds = [
@@ -35,7 +35,7 @@ fn entrances() {
         if came_in.is_err() {
             return;
         }
-        // Whoever came in said our name wherever a name was said, and nothing of a foreign page.
+        // An accepted request names only allowed hosts and comes from no foreign page.
         let authority = uri.authority().map(|authority| authority.as_str().as_bytes());
         let named: Vec<&[u8]> = headers
             .get_all("host")
@@ -56,7 +56,8 @@ fn entrances() {
     });
 }
 
-/// By taking away what may follow a name, not by taking the text apart.
+/// An independent host check. It strips suffixes instead of parsing, so that it shares no bug with the real
+/// one.
 fn is_ours(host: &[u8]) -> bool {
     let host = std::str::from_utf8(host)
         .expect("a host that came in is text")

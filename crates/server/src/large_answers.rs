@@ -1,8 +1,8 @@
-//! How many bytes of large answers wait to be sent. What fits into a request's limit of bytes is bounded by
-//! the slots of requests, of which each answer keeps one; a listing is as long as there are secrets.
+//! The memory budget for large responses that wait to be sent. A response up to the request body limit is
+//! bounded by the concurrency slot that it holds, but a listing grows with the number of secrets.
 //!
-//! Invariant: all large answers that wait have at most the configured bytes together, and those of one
-//! principal at most a quarter of that, unless it is a single one.
+//! Invariant: all waiting large responses together stay within the configured budget, and those of one
+//! principal within a quarter of it, unless it is a single response.
 
 use conclave_types::grants::Principal;
 use std::{
@@ -10,9 +10,9 @@ use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
-/// The large answers of one node.
+/// One node's budget for large responses.
 pub(super) struct LargeAnswers {
-    /// What has more bytes is large.
+    /// A response above this size counts as large.
     from_bytes: usize,
     limit_bytes: usize,
     waiting: Mutex<Waiting>,
@@ -21,23 +21,23 @@ pub(super) struct LargeAnswers {
 #[derive(Default)]
 struct Waiting {
     bytes: usize,
-    /// Only principals of whom some wait.
+    /// Has entries only for principals with waiting responses.
     by_principal: BTreeMap<Principal, usize>,
 }
 
-/// One answer's bytes, until it is sent and this is dropped.
+/// The reservation for one response, released on drop.
 pub(super) struct Room {
     answers: Arc<LargeAnswers>,
     principal: Principal,
     bytes: usize,
 }
 
-/// The answer cannot be kept until it is sent.
+/// Why a response does not fit into the budget.
 #[derive(Debug, PartialEq, Eq)]
 pub enum NoRoom {
-    /// So much waits already.
+    /// Other responses use up the budget.
     Now,
-    /// It alone is too large.
+    /// The response exceeds the whole budget.
     Ever,
 }
 
@@ -50,7 +50,7 @@ impl LargeAnswers {
         })
     }
 
-    /// Room for an answer of so many bytes; `None`: it is not large and needs none.
+    /// Reserves budget for a response. `None` if it is not large and needs none.
     pub(super) fn room(
         self: &Arc<Self>,
         principal: &Principal,
@@ -113,7 +113,7 @@ mod tests {
         assert_eq!(room(&a, 11).err(), Some(NoRoom::Now), "a quarter is taken");
         drop(second);
         let _second = room(&a, 11).ok().unwrap();
-        // One may be larger than its principal's share, and none larger than what is left.
+        // A single response may exceed its principal's share, but not the remaining budget.
         assert_eq!(room(&b, 78).err(), Some(NoRoom::Now));
         assert_eq!(room(&b, 101).err(), Some(NoRoom::Ever));
         let large = room(&b, 77).ok().unwrap();

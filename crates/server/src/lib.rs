@@ -1,21 +1,21 @@
-//! Serves HTTP by TLS, within limits, to whom the entrance lets in. It is given a router and knows no API.
+//! The HTTPS server and its limits. It is given a router and knows no API.
 //!
-//! | file            | idea                                                              |
-//! |-----------------|-------------------------------------------------------------------|
-//! | `tls`           | the API's certificates, replaced as a whole on reload              |
-//! | `api_authorities` | by what clients know the nodes                                  |
-//! | `listener`      | accepts connections by TLS and serves HTTP/1.1 and HTTP/2          |
-//! | `listener_limits` | its limits and timeouts                                          |
-//! | `source_limits` | how many connections one address may have                          |
-//! | `connection`    | one connection from its first byte to its last                     |
-//! | `wakes`         | what wakes it, and whether it is looked at once more for that      |
-//! | `activity`      | what it is busy with                                               |
-//! | `requests`      | has each request answered, counts and times it                     |
-//! | `arrival`       | what is known of a request, until its answer was sent              |
-//! | `entrance`      | what is refused before the caller is identified                    |
-//! | `slots`         | how many requests are worked on at once                            |
-//! | `body_pacer`    | the rate of large bodies from unauthenticated callers              |
-//! | `large_answers` | how many bytes of large answers wait to be sent                    |
+//! | module | purpose |
+//! |---|---|
+//! | `tls` | the API's certificate and the client CAs, and their reload |
+//! | `api_authorities` | the CAs with which clients verify the nodes |
+//! | `listener` | accepting connections; graceful shutdown |
+//! | `listener_limits` | the listener's limits and timeouts |
+//! | `source_limits` | the limit on connections per address |
+//! | `connection` | serving one HTTP/1.1 or HTTP/2 connection |
+//! | `wakes` | coalescing a connection's wake-ups |
+//! | `activity` | a connection's in-flight requests and unsent responses |
+//! | `requests` | dispatching a request to the router; its metrics |
+//! | `request_context` | the per-request context and body |
+//! | `request_guard` | the `Host`, `Origin` and cross-site checks |
+//! | `slots` | the limit on concurrent requests |
+//! | `body_pacer` | the rate of large bodies from unauthenticated callers |
+//! | `response_budget` | the memory budget for large unsent responses |
 //!
 //! May depend on `conclave-service` and the crates below it.
 

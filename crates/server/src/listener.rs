@@ -1,4 +1,4 @@
-//! Accepts connections by TLS, as many as the limits allow, and ends them gracefully.
+//! The TCP listener: accepts connections within the limits, and shuts them down gracefully.
 
 use super::{
     connection,
@@ -21,7 +21,7 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 const LOG_TARGET: &str = "conclave::server::listener";
 
-/// A bound listener that doesn't accept yet.
+/// A bound listener that is not accepting yet.
 pub struct Listener {
     socket: TcpListener,
     tls: Arc<Tls>,
@@ -41,7 +41,7 @@ impl Listener {
         self.socket.local_addr()
     }
 
-    /// Has what may come in answered by this router until `stop` is cancelled, then gives what was accepted its grace.
+    /// Serves `router` until `stop` is cancelled, then gives open connections the shutdown grace period.
     pub async fn serve(self, router: Router, entrance: Entrance, stop: CancellationToken) {
         let Self { socket, tls, limits } = self;
         let requests = Requests::new(router, entrance, tls.clone());
@@ -68,7 +68,7 @@ impl Listener {
             let (stream, remote) = match accepted {
                 Ok(accepted) => accepted,
                 Err(error) => {
-                    // Out of file descriptors, most likely: let some close.
+                    // Most likely the process is out of file descriptors. Wait for some to be closed.
                     if let Some(times) = failures.count(Instant::now()) {
                         tracing::warn!(target: LOG_TARGET, %error, times, "a connection could not be accepted");
                     }
@@ -101,7 +101,7 @@ impl Listener {
             let abandon = abandon.clone();
             connections.spawn(async move {
                 let open = conclave_service::metric_definitions::OpenConnection::count();
-                // Looked at only when it has something to say, and not with each request.
+                // In a `FuturesUnordered`, the token is polled only when it is woken, not on every request.
                 let mut abandoned = FuturesUnordered::from_iter([abandon.cancelled()]);
                 tokio::select! {
                     biased;
@@ -153,14 +153,14 @@ mod tests {
     };
     use tokio_rustls::{TlsConnector, client::TlsStream};
 
-    /// Says who calls. Requests of `/wait` wait until they are let go; the answer to `/large` is more
-    /// than any buffer on its way takes in.
+    /// A handler that responds with the caller's name. `/wait` blocks until it is released, and the response
+    /// to `/large` exceeds every buffer on its way.
     #[derive(Default)]
     struct SayWho {
         waiting: Notify,
         go: Notify,
         handled: AtomicUsize,
-        /// Held by each large answer until it is gone.
+        /// Each large response holds a clone until it is dropped.
         large: Arc<()>,
     }
 
@@ -300,7 +300,7 @@ mod tests {
                 .await
         }
 
-        /// The body of the answer to one request by HTTP/1.1.
+        /// Sends one HTTP/1.1 request and returns the response body.
         async fn who(&self, certificate: Option<&Issued>) -> io::Result<String> {
             let mut stream = self.connect(certificate, b"http/1.1").await?;
             stream
@@ -382,7 +382,7 @@ mod tests {
         .await;
         let mut answer = String::new();
         for _ in 0..100 {
-            // On a busy machine even this may come too late, as one that asked nothing.
+            // On a busy host even the handshake may time out, as a silent peer's does.
             let Ok(mut half) = server.connect(None, b"http/1.1").await else {
                 continue;
             };
@@ -428,7 +428,7 @@ mod tests {
         let first = server.connect(None, b"http/1.1").await.unwrap();
         assert!(server.connect(None, b"http/1.1").await.is_err());
         drop(first);
-        // The first connection's end is noticed in its own time.
+        // The server notices the first connection's close asynchronously.
         while server.who(None).await.is_err() {
             tokio::task::yield_now().await;
         }
@@ -516,7 +516,7 @@ mod tests {
             let server = Server::start(limits()).await;
             let client = server.client("cn:a", Validity::days(1));
             let early = TcpStream::connect(server.address).await.unwrap();
-            // Connections are accepted in their order.
+            // Connections are accepted in order.
             server.who(None).await.unwrap();
             let other = Authority::generate(AuthorityKind::Clients, "test", Validity::days(2)).unwrap();
             std::fs::write(server.folder.path().join("clients.pem"), other.certificate_pem()).unwrap();
@@ -534,7 +534,7 @@ mod tests {
         }
     }
 
-    /// What a client sends first by HTTP/2: the preface, and its settings.
+    /// The first bytes of an HTTP/2 client: the preface and an empty SETTINGS frame.
     const HTTP_2_PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
     /// Long enough that only a hang reaches it.
     const PATIENCE: Duration = Duration::from_secs(60);
@@ -603,7 +603,7 @@ mod tests {
         timeout(PATIENCE, gone(&server)).await.unwrap();
     }
 
-    /// Waits until no large answer is held any more.
+    /// Waits until every large response has been dropped.
     async fn gone(server: &Server) {
         while Arc::strong_count(&server.handler.large) > 1 {
             sleep(Duration::from_millis(5)).await;
@@ -621,7 +621,7 @@ mod tests {
         let client = server.client("cn:a", Validity::days(1));
         let mut stream = server.connect(Some(&client), b"h2").await.unwrap();
         stream.write_all(HTTP_2_PREFACE).await.unwrap();
-        // The server's settings have come, so it serves.
+        // The server's SETTINGS frame shows that it is serving the connection.
         stream.read_exact(&mut [0; 9]).await.unwrap();
         server.tls.reload_own().unwrap();
         let _ = timeout(PATIENCE, read_to_end(&mut stream)).await.unwrap();
@@ -636,7 +636,7 @@ mod tests {
         })
         .await;
         for protocol in [&b"http/1.1"[..], b"h2"] {
-            // The shortest that lasts until the handshake is done: on a busy machine, longer.
+            // Use the shortest lifetime that outlasts the handshake. A busy host needs a longer one.
             for seconds in [2, 8, 32] {
                 let client = server.client(
                     "cn:a",

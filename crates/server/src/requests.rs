@@ -1,5 +1,5 @@
-//! Has each request answered by the router that the server was given: gives it an id, keeps its slot until the answer
-//! was sent, counts and times it. No log line names a secret or a person.
+//! Dispatches each request to the router. It assigns the request ID, holds the slot until the response is
+//! sent, and records metrics. No log line names a secret or a user.
 
 use super::{
     activity::{Busy, Sending},
@@ -28,16 +28,16 @@ use tokio::runtime::Handle;
 use tower::Service;
 use tracing::Instrument;
 
-/// Filters of the log know these lines by this name.
+/// Users' log filters refer to this target.
 const LOG_TARGET: &str = "conclave::server::routes";
-/// Where the answer names its request.
+/// The response header with the request ID.
 const REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
 
-/// What the cluster cannot serve now, among an answer's extensions: it is counted as unavailable, whatever its status.
+/// A response extension that marks an outage. Metrics count the response as unavailable whatever its status.
 #[derive(Clone, Copy)]
 pub struct Outage;
 
-/// Answers the requests of all connections.
+/// The request dispatcher that all connections share.
 pub(super) struct Requests {
     router: Router,
     entrance: Entrance,
@@ -69,7 +69,7 @@ impl Requests {
         };
         let arrival = Arrival::new(connection, entrance, &parts.headers, Body::new(body));
         parts.extensions.insert(arrival.clone());
-        // By `*` OPTIONS asks about the server as a whole.
+        // `OPTIONS *` addresses the server as a whole.
         if parts.uri.path() == "*" {
             parts.uri = Uri::from_static("/");
         }
@@ -94,13 +94,13 @@ impl Requests {
     }
 }
 
-/// What becomes of a request. `None`: it panicked.
+/// The future of a request's response. It yields `None` if the handler panicked.
 ///
-/// What was accepted is finished though the caller hangs up, so that nothing is left half done and half recorded: what is
-/// dropped before its end goes on as a task of its own, and counts then too. While the body comes in, nothing was accepted
-/// yet, and the request ends with its connection.
+/// An accepted request runs to completion even if the client disconnects, so that nothing is left half done
+/// or half audited: if the future is dropped early, it continues as its own task and is still counted. A
+/// request that is still reading its body has started nothing, and is cancelled with its connection.
 struct Answering {
-    /// `None` once it has ended.
+    /// `None` after completion.
     answering: Option<CatchUnwind<AssertUnwindSafe<RouteFuture<Infallible>>>>,
     has_begun: bool,
     arrival: Arc<Arrival>,
@@ -138,7 +138,7 @@ impl Drop for Answering {
     fn drop(&mut self) {
         let is_accepted = self.has_begun && !self.arrival.is_reading();
         let answering = self.answering.take().filter(|_| is_accepted);
-        // Without a runtime the process ends.
+        // If there is no runtime, the process is exiting.
         if let (Some(answering), Ok(runtime)) = (answering, Handle::try_current()) {
             let (arrival, began) = (self.arrival.clone(), self.began);
             let finishing = async move {
@@ -150,7 +150,7 @@ impl Drop for Answering {
     }
 }
 
-/// Counts an answer; `None`: there is none.
+/// Records a response in the metrics and the log. `None` if the handler panicked.
 fn note(response: Option<&Response>, arrival: &Arrival, began: Instant) {
     let (elapsed, request_id) = (began.elapsed(), &arrival.request_id);
     let Some(response) = response else {
@@ -178,10 +178,10 @@ fn note(response: Option<&Response>, arrival: &Arrival, began: Instant) {
     );
 }
 
-/// What each answer says.
+/// Sets the headers that every response has.
 fn complete(response: &mut Response, request_id: &str, is_head: bool) {
     if is_head {
-        // It says how long the body would be, and has none: in HTTP/2 nobody takes it away for us.
+        // A HEAD response has a `Content-Length` but no body. hyper does not strip the body for HTTP/2.
         let body = std::mem::take(response.body_mut());
         let bytes = body.size_hint().exact().filter(|bytes| *bytes > 0);
         if let Some(bytes) = bytes {
@@ -190,7 +190,7 @@ fn complete(response: &mut Response, request_id: &str, is_head: bool) {
                 .insert(header::CONTENT_LENGTH, bytes.into());
         }
     } else {
-        // The router says it also where there must be none. Where there is a body, hyper does.
+        // axum sets the header even where it is forbidden. hyper sets it again if there is a body.
         response.headers_mut().remove(header::CONTENT_LENGTH);
     }
     let headers = response.headers_mut();

@@ -1,9 +1,9 @@
-//! How many requests are worked on at once. A request takes its slot once its caller is known and
-//! within the caller's own limits, before its body is read, and keeps it until its answer was sent:
-//! whoever sends slowly, or takes no answers, uses up only what is his.
+//! The limit on concurrent requests. A request takes a slot after its caller is authenticated and within its
+//! own limits, and before its body is read. It holds the slot until the response is sent, so a slow client
+//! uses up only its own share.
 //!
-//! Callers without any grant, who are refused in the end and of whom anybody with a certificate may be
-//! one, have a few slots of their own; so they take none from callers with grants. Neither do those who log in.
+//! Logins have a separate pool, and so do callers without any grant, which may be anyone with a certificate.
+//! Neither can take slots from callers with grants.
 
 use super::{
     body_pacer::BodyPacer,
@@ -18,7 +18,7 @@ use tokio::{
     time::Instant,
 };
 
-/// The slots of one node.
+/// One node's pools of concurrency slots.
 pub struct Slots {
     with_grants: Arc<Semaphore>,
     without_grants: Arc<Semaphore>,
@@ -27,20 +27,21 @@ pub struct Slots {
     large_answers: Arc<LargeAnswers>,
 }
 
-/// A request being worked on, until dropped.
+/// One request's slot, released on drop.
 pub struct Slot {
     _node: OwnedSemaphorePermit,
     permit: Permit,
     /// `None` if the caller is authenticated.
     body_pacer: Option<Arc<BodyPacer>>,
     large_answers: Arc<LargeAnswers>,
-    /// Its answer's, once that is there, if it is large.
+    /// The budget reservation of the response, if it is large.
     room: Option<Room>,
 }
 
 impl Slots {
-    /// `requests_in_flight` for callers with grants, a quarter of as many for those who log in, and a sixteenth, at least
-    /// one, for the others. What one address may have in flight is an eighth: so none takes all logins.
+    /// Creates `requests_in_flight` slots for callers with grants, a quarter as many for logins, and a
+    /// sixteenth for other callers. One address may have an eighth in flight, so it cannot take all login
+    /// slots.
     pub fn new(limits: &LimitsSection) -> Self {
         Self {
             with_grants: Arc::new(Semaphore::new(limits.requests_in_flight)),
@@ -51,7 +52,7 @@ impl Slots {
         }
     }
 
-    /// A slot for a request that its caller's limits allow, unless all are taken.
+    /// Takes a slot for a request that is within its caller's limits. `None` if the pool is exhausted.
     pub fn take(&self, caller: &Caller, permit: Permit) -> Option<Slot> {
         let is_unauthenticated = caller.principal.kind() == PrincipalKind::Address;
         let slots = if is_unauthenticated {
@@ -81,7 +82,7 @@ impl Slot {
         }
     }
 
-    /// Makes room for the request's answer, until it was sent.
+    /// Reserves memory budget for the response until it is sent.
     pub(super) fn make_room(&mut self, answer_bytes: usize) -> Result<(), NoRoom> {
         self.room = self.large_answers.room(self.permit.principal(), answer_bytes)?;
         Ok(())
@@ -117,7 +118,7 @@ mod tests {
         }
     }
 
-    /// Takes slots as a call does.
+    /// Returns a function that takes slots as admission does.
     fn take(limits: &LimitsSection) -> impl Fn(&Caller) -> Option<Slot> + use<> {
         let admission = Admission::new(&OperationLimits {
             in_flight_per_principal: limits.requests_in_flight_per_principal,

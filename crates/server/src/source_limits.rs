@@ -1,4 +1,4 @@
-//! How many connections one address may have, so that one caller cannot take them all.
+//! The limit on connections per source address, so that one client cannot take them all.
 
 use conclave_identity::source_of;
 use conclave_raft::transport::strangers::Unreported;
@@ -9,7 +9,7 @@ use std::{
 };
 use tokio::time::Instant;
 
-/// Counts connections by their source. Knows only sources with open connections.
+/// Counts open connections by source. It has entries only for sources with open connections.
 pub(super) struct SourceLimits {
     limit: usize,
     sources: Mutex<HashMap<IpAddr, Source>>,
@@ -20,13 +20,13 @@ struct Source {
     refused: Unreported,
 }
 
-/// The source has its share. Holds what is to be reported of its refused connections, if that is due.
+/// The source is at its limit. `to_report` is the number of rejected connections, if a log line is due.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct SourceFull {
     pub(super) to_report: Option<u64>,
 }
 
-/// One connection's share. Given back when dropped.
+/// The permit for one connection, released on drop.
 pub(super) struct SourcePermit {
     limits: Arc<SourceLimits>,
     source: IpAddr,
@@ -40,12 +40,12 @@ impl SourceLimits {
         })
     }
 
-    /// Connections that one source may have.
+    /// The maximum number of connections per source.
     pub(super) fn limit(&self) -> usize {
         self.limit
     }
 
-    /// A share for one more connection, unless the [source](source_of) has its share.
+    /// Takes a permit for a new connection, unless its [source](source_of) is at the limit.
     pub(super) fn acquire(
         self: &Arc<Self>,
         address: IpAddr,

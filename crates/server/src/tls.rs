@@ -1,12 +1,12 @@
-//! The API's certificates, and by what clients are judged. On reload each of these is taken up by itself: what cannot be
-//! read, or what clients would refuse, stays the old, and keeps no authority from being withdrawn.
+//! The API's TLS configuration: its own certificate, the client CAs and their revocation lists. Each of these
+//! reloads independently. One that is unreadable or invalid keeps its old value, and does not prevent a CA
+//! from being withdrawn.
 //!
-//! Machines that joined are let through whatever the files say: who vouches for these lies in the cluster, and is asked
-//! with each request. So are those for whom a role speaks by which somebody logs in.
+//! Device certificates pass the handshake regardless of these files, and are verified per request against the
+//! cluster. So do certificates that a role of the cert auth method trusts.
 //!
-//! Sessions are never resumed, so that each connection proves its certificate against the client CA
-//! in force; a reload ends older connections once they finished what they carry. One whose client is
-//! refused from now on ends within a second.
+//! Sessions are never resumed, so every connection is verified against the current client CAs. A reload
+//! closes older connections once their requests finish, or within a second if their client is now rejected.
 
 use conclave_config::{ClientAuthorities, TlsSection};
 use conclave_files::{
@@ -38,28 +38,28 @@ use x509_parser::{extensions::GeneralName, prelude::FromDer, prelude::X509Certif
 
 const LOG_TARGET: &str = "conclave::server::tls";
 
-/// What new connections use.
+/// The reloadable TLS configuration for new connections.
 pub struct Tls {
     files: TlsSection,
-    /// Those that clients show, and which of them are revoked.
+    /// The registry of seen and revoked certificates.
     pub(super) certificates: Arc<Certificates>,
     in_use: RwLock<Arc<InUse>>,
-    /// Who else lets somebody in.
+    /// The roles of the cert auth method, which may trust further certificates.
     roles: OnceLock<Arc<dyn KnowsRoles>>,
 }
 
-/// One state of the files.
+/// One loaded version of the TLS files.
 pub struct InUse {
     provider: Arc<CryptoProvider>,
     versions: &'static [&'static SupportedProtocolVersion],
-    /// The names that the API's certificate gives it, in lower case.
+    /// The names in the API certificate, in lower case.
     pub names: Vec<String>,
-    /// When that certificate ends.
+    /// When the API certificate expires.
     pub expires: SystemTime,
     own: Own,
     clients: Clients,
     verifier: Arc<ClientVerifier>,
-    /// Cancelled once another state is in use.
+    /// Cancelled when a reload replaces this version.
     pub(super) replaced: CancellationToken,
 }
 
@@ -77,22 +77,22 @@ impl Tls {
         })
     }
 
-    /// From now on these are asked for whom a role speaks. Only the first count.
+    /// Makes handshakes consult the roles of the cert auth method. Only the first call has an effect.
     pub fn ask_roles(&self, roles: Arc<dyn KnowsRoles>) {
         let _ = self.roles.set(roles);
     }
 
-    /// The next handshake by this state of the files.
+    /// Creates the client verifier for one handshake under this version of the files.
     pub(super) fn handshake(&self, in_use: &InUse) -> Arc<Handshake> {
         let (clients, provider) = (in_use.verifier.clone(), in_use.provider.clone());
         let asks_for_any = self.files.api_asks_for_any_certificate;
         Handshake::new(clients, provider, self.roles.get().cloned(), asks_for_any)
     }
 
-    /// Reads the API's certificate and key again.
+    /// Reloads the API's certificate and key.
     pub fn reload_own(&self) -> Result<(), String> {
         let own = Own::read(&self.files)?;
-        // A node may start with such a one, for its clock may be wrong. Here there is one that serves.
+        // Startup accepts such a certificate, because the clock may be wrong. A reload keeps the working one.
         if !(own.certificate.begins..own.certificate.ends).contains(&SystemTime::now()) {
             let path = self.files.api_certificate.display();
             return Err(format!(
@@ -102,8 +102,8 @@ impl Tls {
         self.replace(own, self.in_use().clients.clone())
     }
 
-    /// Reads by what clients are judged again: their authorities, where they `may_change`, and the revocation lists.
-    /// What cannot be used of these keeps the other from nothing. Answers what stays old, and why.
+    /// Reloads the client CAs, if `may_change` is `Ok`, and the revocation lists. A failure of one does not
+    /// block the other. Returns a message for each part that keeps its old value.
     pub fn reload_clients(&self, may_change: Result<(), String>) -> Vec<String> {
         let in_use = self.in_use();
         let mut clients = in_use.clients.clone();
@@ -137,8 +137,8 @@ impl Tls {
         self.in_use.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Returns once a client is refused that was let in by `in_use`: its certificate was revoked, or files that
-    /// were read since do not accept it.
+    /// Completes when a client that was accepted under `in_use` becomes invalid, because its certificate was
+    /// revoked or reloaded files reject it.
     pub(super) async fn client_refused(
         &self,
         mut in_use: Arc<InUse>,
@@ -168,8 +168,8 @@ impl Tls {
     }
 }
 
-/// Whether the files can be used: the API's own, and those that clients are judged by. Errors begin with the file that
-/// they are about.
+/// Validates the files. The first result is for the API's own certificate, the second for the client CAs and
+/// revocation lists. Errors start with the file's path.
 pub fn check(files: &TlsSection) -> [Result<(), String>; 2] {
     let clients = Clients::read(files).and_then(|clients| clients.verifier(files, &Arc::default()));
     [Own::read(files).map(drop), clients.map(drop)]
@@ -202,7 +202,7 @@ impl InUse {
 }
 
 impl InUse {
-    /// By what one connection is accepted.
+    /// The rustls configuration for one connection.
     pub(super) fn config(&self, handshake: Arc<Handshake>) -> Arc<ServerConfig> {
         let mut config = ServerConfig::builder_with_provider(self.provider.clone())
             .with_protocol_versions(self.versions)
@@ -222,7 +222,7 @@ fn provider() -> Arc<CryptoProvider> {
     Arc::new(rustls::crypto::ring::default_provider())
 }
 
-/// What the API proves itself by.
+/// The API's own certificate and key.
 #[derive(Clone)]
 struct Own {
     shown: Arc<SingleCertAndKey>,
@@ -245,7 +245,7 @@ impl Own {
     }
 }
 
-/// What clients are judged by.
+/// The client CAs and their revocation lists.
 #[derive(Clone)]
 struct Clients {
     authorities: Vec<CertificateDer<'static>>,
@@ -299,7 +299,7 @@ fn read_lists(files: &TlsSection, authorities: &[CertificateDer<'_>]) -> Result<
     }
 }
 
-/// What the API's certificate says.
+/// The names and validity period of the API certificate.
 #[derive(Clone)]
 struct OwnCertificate {
     names: Vec<String>,
@@ -308,7 +308,7 @@ struct OwnCertificate {
 }
 
 impl OwnCertificate {
-    /// Refuses what every client would refuse for good.
+    /// Parses the certificate, and rejects one that no client would ever accept.
     fn read(certificate: &[u8]) -> Result<Self, String> {
         if let Some(flaw) = CertificateFlaw::of_version(certificate) {
             return Err(flaw.to_string());
@@ -413,7 +413,7 @@ mod tests {
         for (from, until) in [(now - 2 * hour, now - hour), (now + hour, now + 2 * hour)] {
             files.give(&files.api(Validity { from, until }));
             refuses("has expired or is not valid yet");
-            // A start waits for a better clock.
+            // Startup accepts it, because the clock may be wrong.
             assert_eq!(check(&section), [Ok(()), Ok(())]);
         }
         let key = KeyPair::generate().unwrap();
@@ -459,7 +459,7 @@ mod tests {
         fs::write(files.path("revoked.pem"), list(&old)).unwrap();
         let tls = Tls::load(&section, Arc::default()).unwrap();
 
-        // The API's certificate is none.
+        // The API certificate is invalid.
         fs::write(files.path("api.pem"), "garbage").unwrap();
         fs::write(files.path("clients.pem"), new.pem()).unwrap();
         fs::write(files.path("revoked.pem"), list(&new)).unwrap();
@@ -467,7 +467,7 @@ mod tests {
         assert!(tls.reload_own().is_err());
         assert_eq!(trusted(&tls), [new.der().clone()]);
 
-        // The lists are none.
+        // The revocation lists are invalid.
         fs::write(files.path("clients.pem"), last.pem()).unwrap();
         fs::write(files.path("revoked.pem"), "garbage").unwrap();
         let errors = tls.reload_clients(Ok(()));
@@ -478,7 +478,7 @@ mod tests {
         assert_eq!(trusted(&tls), [last.der().clone()]);
         assert_eq!(tls.in_use().clients.lists.count(), 1);
 
-        // The authorities are none, or may not be taken.
+        // The CAs are invalid, or may not be reloaded.
         fs::write(files.path("revoked.pem"), list(&last) + &list(&new)).unwrap();
         for may_change in [Ok(()), Err("shared".to_owned())] {
             fs::write(files.path("clients.pem"), "garbage").unwrap();

@@ -1,11 +1,12 @@
-//! What wakes a connection, and whether it has to be looked at once more for that.
+//! Custom wakers that coalesce the wake-ups of a connection's task.
 //!
-//! While a request comes in by HTTP/1, the connection and the request's own work, which are one task, wake each other
-//! several times. The runtime would put the task behind all others each time, and wake another thread to help with so much
-//! work. Here what is woken while it is looked at is looked at again at once; and not at all, if it was the request's work
-//! that was woken, and that went on since.
+//! During an HTTP/1 request, the connection and its handler, which share one task, wake each other several
+//! times. Each time, tokio would requeue the task behind all others and wake another worker thread. Instead,
+//! a wake-up during a poll causes an immediate re-poll, or none if it was for the handler and the handler has
+//! been polled since.
 //!
-//! What else the task waits for, as the connection's end, has something to say once in many requests, and is looked at then.
+//! The task's other futures, such as the shutdown signal, fire rarely and are polled only when they are
+//! woken.
 
 use futures::task::AtomicWaker;
 use std::{
@@ -18,7 +19,7 @@ use std::{
     task::{Context, Poll, Wake, Waker},
 };
 
-/// The wake-ups of one connection.
+/// The wakers of one connection.
 pub(super) struct Wakes {
     woken: Arc<Woken>,
     of_connection: Waker,
@@ -26,19 +27,19 @@ pub(super) struct Wakes {
     of_others: Waker,
 }
 
-/// Looks in a row, before other connections have their turn.
+/// The maximum number of consecutive polls before the task yields.
 const LOOKS: usize = 8;
 
-/// Who was woken since the connection was looked at.
+/// What has been woken since the connection was last polled.
 #[derive(Default)]
 struct Woken {
     who: AtomicU8,
-    /// What is neither the connection nor its request.
+    /// Whether a future other than the connection or its handler was woken.
     others: AtomicBool,
     task: AtomicWaker,
 }
 
-/// Set while the connection is looked at: then its task need not be woken.
+/// Set while the connection is being polled, so that its task need not be woken.
 const LOOKED_AT: u8 = 1;
 const CONNECTION: u8 = 2;
 const REQUEST: u8 = 4;
@@ -58,7 +59,7 @@ impl Wakes {
         })
     }
 
-    /// Polls the connection until nothing wakes it any more, or it ends.
+    /// Polls the connection until it completes or no wake-up is pending.
     pub(super) fn poll_connection<F: Future>(
         &self,
         mut connection: Pin<&mut F>,
@@ -66,7 +67,8 @@ impl Wakes {
     ) -> Poll<F::Output> {
         self.woken.task.register(context.waker());
         for _ in 0..LOOKS {
-            // Whatever was woken before this is looked at now. A swap, for it has to see what the others wrote before they woke it.
+            // This poll handles all earlier wake-ups. It must be a swap, not a store, to see what the wakers
+            // wrote before.
             self.woken.who.swap(LOOKED_AT, Ordering::SeqCst);
             let polled = connection
                 .as_mut()
@@ -87,7 +89,7 @@ impl Wakes {
         Poll::Pending
     }
 
-    /// Does the work of a request, of which the connection has one at a time.
+    /// Runs a request's handler. An HTTP/1 connection has one at a time.
     pub(super) async fn request<F: Future>(&self, work: F) -> F::Output {
         let mut work = pin!(work);
         poll_fn(|_| {
@@ -97,7 +99,7 @@ impl Wakes {
         .await
     }
 
-    /// Waits for something else beside the connection, which the same task polls before.
+    /// Awaits another future, polling it only when it is woken. The same task must poll the connection first.
     pub(super) async fn other<F: Future>(&self, other: F) -> F::Output {
         let mut other = pin!(other);
         self.woken.others.store(true, Ordering::SeqCst);
@@ -165,7 +167,8 @@ mod tests {
         }
     }
 
-    /// How often a connection is looked at, and its task woken, when it is polled once and does this in each look.
+    /// Polls once a connection that runs `look` on each poll. Returns how often it was polled and how often
+    /// its task was woken.
     fn looks(wakes: &Wakes, mut look: impl FnMut(usize, &Context<'_>)) -> (usize, usize) {
         let (looks, woken) = (Cell::new(0), Arc::new(Counted::default()));
         let mut connection = pin!(poll_fn(|context| {
@@ -189,7 +192,7 @@ mod tests {
             }
         };
         assert_eq!(looks(&wakes, woken_twice), (3, 0));
-        // Others have their turn.
+        // The task yields after the maximum number of polls.
         let woken_always = |_, context: &Context<'_>| context.waker().wake_by_ref();
         assert_eq!(looks(&wakes, woken_always), (LOOKS, 1));
     }
