@@ -1,8 +1,9 @@
-//! By what a call was judged, in dialects whose rights lie in the cluster.
+//! The preconditions of a request's authorization, for permissions that are stored in the cluster (rule 12).
 //!
-//! Such rights may be changed at another node while a call is on its way. So each command of the call says on what it was
-//! judged; where that changed meanwhile the machine refuses, and the call is judged again. What was acknowledged of a
-//! change of rights therefore holds for every later call, whichever node judged it.
+//! Another node may change such permissions while a request runs. So each command of the request carries the
+//! preconditions under which it was authorized. If one no longer holds, the state machine rejects the command
+//! and the request is authorized again. An acknowledged permission change therefore applies to every later
+//! request, on every node.
 
 use conclave_cluster::{command::Precondition, model::LeaseId, node::ProposeError};
 use conclave_seal::SealedReason;
@@ -14,55 +15,57 @@ use std::{
 };
 use tokio::time::Instant;
 
-/// By what a call was judged beside its grants. Empty where these say all, as a certificate's do.
+/// What a request's authorization depends on in addition to its grants, and how to repeat it. Empty if only
+/// the grants matter, as for a client certificate.
 #[derive(Clone, Default)]
 pub struct Basis(Option<Arc<Judged>>);
 
-/// Judges one call: who asks, for what.
+/// Authorizes one request again, on demand.
 pub trait Judge: Send + Sync {
-    /// Judges it by all that was committed before this was asked.
+    /// Authorizes the request against everything that was committed before this call.
     fn judge(&self, by: By, deadline: Instant) -> BoxFuture<'_, Result<Judgement, Unjudged>>;
 
-    /// The call has spent its use of what the caller presented: for the rest of the call that need not live any more.
+    /// Notes that the request has spent a use of its credential. For the rest of the request, the credential
+    /// need not be valid.
     fn note_use_spent(&self) {}
 
-    /// What the caller is granted, where that is no longer `before`, with which the call began. Whoever goes on with other
-    /// rights than the judge found has these for good.
+    /// The caller's current grants, if they differ from `before`, which the request started with. Grants that
+    /// a handler substituted for the authorized ones are never replaced.
     fn changed_grants(&self, _before: &Arc<Grants>) -> Option<Arc<Grants>> {
         None
     }
 }
 
-/// What a judgement says that it was made by.
+/// The granularity of an authorization's preconditions.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum By {
-    /// Everything that decides rights in these namespaces: one condition for each.
+    /// One precondition per namespace, on its count of permission changes.
     Namespaces,
-    /// The very records that it looked at. Where others are changed all the time, it still holds.
+    /// One precondition per record that was read. They hold even while other records change constantly.
     Records,
 }
 
-/// What a call was judged to be.
+/// An authorization decision.
 pub struct Judgement {
-    /// Whether it may go on.
+    /// Whether the request is allowed.
     pub is_allowed: bool,
-    /// By what: that still has to hold when it is done.
+    /// The preconditions that must still hold when its commands are applied.
     pub by: Vec<Precondition>,
 }
 
-/// Why a call could not be judged.
+/// Why no authorization decision could be made.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum Unjudged {
-    /// What it is judged by cannot be opened.
+    /// The node is sealed and cannot decrypt the authorization records.
     #[error(transparent)]
     Sealed(#[from] SealedReason),
-    /// No majority says what there is now.
+    /// No quorum confirmed the current state.
     #[error(transparent)]
     Propose(#[from] ProposeError),
-    /// It is another now: whoever asks again is judged by that.
+    /// Something that the authorization depends on has changed. The client must retry.
     #[error("what the call is judged by was changed; try again")]
     Changed,
-    /// Local damage, or bytes that our keys do not open.
+    /// The local data is corrupt or cannot be decrypted.
     #[error("{0}")]
     Damaged(String),
 }
@@ -70,16 +73,17 @@ pub enum Unjudged {
 struct Judged {
     judge: Arc<dyn Judge>,
     by: Mutex<Arc<[Precondition]>>,
-    /// Where uses are counted of what the caller presented: the call spends one, whatever it does.
+    /// The credential with limited uses, of which the request must still spend one, whatever it does.
     to_spend: Mutex<Option<LeaseId>>,
-    /// What the configuration grants now, where the connection does not say who calls.
+    /// Looks up the current configured grants, for a caller that authenticated by a credential in the
+    /// request.
     grants_now: Option<GrantsNow>,
 }
 
 type GrantsNow = Arc<dyn Fn() -> Arc<Grants> + Send + Sync>;
 
 impl Basis {
-    /// That of a call that this judge allowed.
+    /// The basis of a request that `judge` allowed under the preconditions `by`.
     pub fn new(judge: Arc<dyn Judge>, by: Vec<Precondition>) -> Self {
         Self(Some(Arc::new(Judged {
             judge,
@@ -89,7 +93,7 @@ impl Basis {
         })))
     }
 
-    /// The same of somebody who is known by what he presented: for what goes on after the call, this says what he may do by then.
+    /// Adds a lookup of the caller's current grants, for work that outlives the request, such as a stream.
     pub fn granting(self, grants_now: impl Fn() -> Arc<Grants> + Send + Sync + 'static) -> Self {
         Self(self.0.map(|judged| {
             Arc::new(Judged {
@@ -101,14 +105,14 @@ impl Basis {
         }))
     }
 
-    /// What the caller may do by now, if his connection does not say it. He is known no more where the call is no longer
-    /// allowed.
+    /// The caller's current grants, if it authenticated by a credential in the request. [`Self::judge_again`]
+    /// tells whether that credential is still valid.
     pub fn grants_now(&self) -> Option<Arc<Grants>> {
         let grants_now = self.0.as_ref()?.grants_now.as_ref()?;
         Some(grants_now())
     }
 
-    /// That of a call which this judge has to allow as well.
+    /// Adds a second authorizer, which must allow the request too.
     pub fn and(self, judge: Arc<dyn Judge>, by: Vec<Precondition>) -> Self {
         let Some(first) = self.0 else {
             return Self::new(judge, by);
@@ -127,7 +131,7 @@ impl Basis {
         })))
     }
 
-    /// The same, of a call that spends a use of what its caller presented.
+    /// Makes the request spend one use of this lease.
     pub fn spending(self, lease: LeaseId) -> Self {
         if let Some(judged) = &self.0 {
             *lock(&judged.to_spend) = Some(lease);
@@ -135,12 +139,13 @@ impl Basis {
         self
     }
 
-    /// Of what the call's next command spends a use.
+    /// The lease of which the request's next command must spend a use.
     pub fn to_spend(&self) -> Option<LeaseId> {
         self.0.as_ref().and_then(|judged| *lock(&judged.to_spend))
     }
 
-    /// That was done. It may have been the last one.
+    /// Notes that the use was spent. It may have been the last, so the precondition that the lease is valid
+    /// is dropped.
     pub fn note_use_spent(&self) {
         let Some(judged) = &self.0 else { return };
         if let Some(lease) = lock(&judged.to_spend).take() {
@@ -153,17 +158,17 @@ impl Basis {
         }
     }
 
-    /// What the caller is granted since the call was judged again, where that is something else than `before`.
+    /// The caller's grants as of the last reauthorization, if they differ from `before`.
     pub fn changed_grants(&self, before: &Arc<Grants>) -> Option<Arc<Grants>> {
         self.0.as_ref()?.judge.changed_grants(before)
     }
 
-    /// Whether nothing else has to hold than what the caller's grants say.
+    /// Whether the authorization depends only on the caller's grants.
     pub fn is_empty(&self) -> bool {
         self.0.is_none()
     }
 
-    /// What has to hold as it did when the call was last judged.
+    /// The preconditions of the latest authorization.
     pub fn by(&self) -> Arc<[Precondition]> {
         match &self.0 {
             Some(judged) => lock(&judged.by).clone(),
@@ -171,7 +176,7 @@ impl Basis {
         }
     }
 
-    /// Judges the call again. True: it is still allowed.
+    /// Authorizes the request again, and returns whether it is still allowed.
     pub async fn judge_again(&self, by: By, deadline: Instant) -> Result<bool, Unjudged> {
         let Some(judged) = &self.0 else {
             return Ok(true);
@@ -182,7 +187,7 @@ impl Basis {
     }
 }
 
-/// Judges what two have to allow.
+/// Combines two authorizers, which must both allow the request.
 struct Both {
     first: Arc<dyn Judge>,
     second: Arc<dyn Judge>,
@@ -212,7 +217,8 @@ impl Judge for Both {
     }
 }
 
-/// Where a request leads and what its caller may do there is mostly judged by the same: every node looks at that once.
+/// Removes duplicates, so that apply checks each precondition once. Path resolution and authorization often
+/// yield the same one.
 fn each_once(by: Vec<Precondition>) -> Arc<[Precondition]> {
     let mut each = Vec::with_capacity(by.len());
     for condition in by {
@@ -237,7 +243,7 @@ impl From<io::Error> for Unjudged {
 mod tests {
     use super::*;
 
-    /// Allows or not, as long as one lease lives.
+    /// An authorizer with a fixed decision and a precondition on one lease.
     struct Says(bool, u8);
 
     impl Judge for Says {

@@ -1,4 +1,4 @@
-//! Who calls, as an operation needs to know it.
+//! The authenticated caller of a request, as the service layer sees it.
 
 use super::{Basis, Decision};
 use conclave_pki::NodeName;
@@ -13,44 +13,45 @@ use std::{
     sync::Arc,
 };
 
-/// An identified caller, with the rights of exactly one identity.
+/// An authenticated caller, with the permissions of exactly one identity.
 #[derive(Clone)]
 pub struct Caller {
-    /// Who.
+    /// The caller's name.
     pub principal: Principal,
-    /// With whom it counts where a caller's requests and records are limited. `None`: with nobody else.
+    /// The principal whose rate and audit limits this caller shares. `None` if it has its own.
     pub account: Option<Principal>,
-    /// The tailnet node that it calls from, where that is known.
+    /// The caller's tailnet node, if known.
     pub device: Option<String>,
-    /// What it may do.
+    /// The caller's grants at the start of the request.
     pub grants: Arc<Grants>,
-    /// By what else this call was judged.
+    /// The preconditions of the request's authorization.
     pub basis: Basis,
-    /// Who decided about this call, and how, where somebody was asked.
+    /// The policy decision to add to the audit entry, if there is one.
     pub decision: Option<Arc<Decision>>,
-    /// What it asked for, where that is an API of paths whose callers look for these in its records.
+    /// The requested path, for APIs whose users search the audit log by path.
     pub asked: Option<Arc<AskedPath>>,
-    /// The connection's other end. Forwarding headers are never believed.
+    /// The peer address of the connection. Forwarding headers are never trusted.
     pub remote: SocketAddr,
-    /// By which API.
+    /// The API that received the request.
     pub api: Dialect,
-    /// Unique per request; it appears in the audit record and in the answer.
+    /// The unique ID of the request. It appears in the audit entry and in the response.
     pub request_id: Arc<str>,
 }
 
 impl Caller {
-    /// Whose limits its requests count towards.
+    /// The principal whose limits apply to this caller.
     pub fn account(&self) -> &Principal {
         self.account.as_ref().unwrap_or(&self.principal)
     }
 
-    /// What it may do now: while it calls, somebody may give it other rights.
+    /// The caller's current grants, which may have changed during the request.
     pub fn rights(&self) -> Arc<Grants> {
         let changed = self.basis.changed_grants(&self.grants);
         changed.unwrap_or_else(|| self.grants.clone())
     }
 
-    /// A node that does something without being asked. No client has such a name: a node's certificate is none.
+    /// The caller for work that a node starts itself. No client can have this name, because node certificates
+    /// are not accepted from clients.
     pub fn node_itself(cluster: &str, node: &str) -> Self {
         let name = format!("{}{cluster}/{node}", NodeName::SCHEME);
         Self {
@@ -69,20 +70,20 @@ impl Caller {
     }
 }
 
-/// An API.
+/// One of the HTTP APIs.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum Dialect {
-    /// setec's.
+    /// The setec API.
     Setec,
-    /// Conclave's own.
+    /// The native API.
     Conclave,
-    /// Vault's.
+    /// The Vault API.
     Vault,
-    /// That of Scaleway's Secret Manager.
+    /// Scaleway's Secret Manager API.
     Scaleway,
     /// The CRUD secrets API.
     Crud,
-    /// Tailscale's, of keys and machines.
+    /// Tailscale's API for keys and devices.
     Tailscale,
 }
 
@@ -97,12 +98,12 @@ impl Dialect {
         Self::Tailscale,
     ];
 
-    /// The API that has this name in audit records.
+    /// The API that has this name in audit entries.
     pub fn named(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|api| api.as_str() == name)
     }
 
-    /// Its name in audit records and metrics.
+    /// The API's name in audit entries and metrics.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Setec => "setec",

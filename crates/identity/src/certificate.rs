@@ -6,21 +6,21 @@ use conclave_raft::transport::certificates::Fingerprint;
 use conclave_types::grants::Principal;
 use std::{sync::Arc, time::SystemTime};
 
-/// What a client's certificate says.
+/// The parsed facts of a client certificate.
 #[derive(Clone)]
 pub struct ClientCertificate {
-    /// Whom it names.
+    /// The principal that it names.
     pub principal: Principal,
     /// When it expires.
     pub not_after: SystemTime,
-    /// By which it is told from others of the same name.
+    /// Distinguishes certificates with the same name.
     pub fingerprint: Fingerprint,
-    /// Where it names a machine that joined: whether the cluster signed it is not said yet.
+    /// Set if it is a device certificate. Its signature has not been verified yet.
     pub(super) device: Option<Arc<ShownDevice>>,
 }
 
 impl ClientCertificate {
-    /// Reads a certificate.
+    /// Parses a certificate in DER.
     pub fn of(der: &[u8]) -> Result<Self, CertificateNameError> {
         let fingerprint = Fingerprint::of(der);
         let CertificateSubject { named, not_after } = CertificateSubject::of(der)?;
@@ -36,7 +36,7 @@ impl ClientCertificate {
         })
     }
 
-    /// Whether it names a machine that joined.
+    /// Whether it is a device certificate.
     pub fn is_device(&self) -> bool {
         self.device.is_some()
     }
@@ -75,7 +75,7 @@ pub(super) mod tests {
         SanType::Rfc822Name(name.try_into().unwrap())
     }
 
-    /// One for each type of name, one with all, one of a node, and one of a machine.
+    /// One certificate per type of name, one with all types, a node's, and a device's.
     pub(crate) fn certificate_seeds() -> Vec<Vec<u8>> {
         vec![
             certificate(&["c"], &[]),

@@ -1,8 +1,8 @@
-//! Whom the clients' CA vouches for. A certificate is bad where it did not sign it for a client's use, where it is out of date
-//! or revoked, and where it names nobody, or a node.
+//! Verifies client certificates against the client CA. A certificate is rejected if the CA did not sign it
+//! for client authentication, if it is expired or revoked, or if it names a node or no principal.
 //!
-//! That of a machine which joined is let through, if it has no other name: `joined` says who judges it. Where no client CA
-//! is configured, any other certificate is nobody's, and does no harm.
+//! A device certificate without other names passes here and is verified per request (see `device`). If no
+//! client CA is configured, any other certificate is ignored.
 
 use super::{certificate::ClientCertificate, vouching::check_use};
 use conclave_files::certificate_flaws::{CertificateFlaw, explained};
@@ -22,26 +22,26 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-/// Tells clients by what is configured: the chain, then that it names one principal and was not revoked.
+/// Checks a client certificate's chain, that it names one principal, and that it is not revoked.
 pub struct ClientVerifier {
-    /// `None`: no CA is configured that vouches for clients.
+    /// `None` if no client CA is configured.
     chain: Option<Arc<dyn ClientCertVerifier>>,
-    /// Clients that have several certificates choose by these.
+    /// The CA names sent in the handshake. A client with several certificates chooses by them.
     hints: Vec<DistinguishedName>,
     lists: RevocationLists,
     certificates: Arc<Certificates>,
 }
 
-/// Why a certificate is no client's.
+/// Why a client certificate was rejected.
 #[derive(PartialEq, Debug)]
 pub struct NoClient {
     pub(super) error: Error,
-    /// Whoever vouches for it, it is good for nothing.
+    /// Whether it is invalid under any CA, so that no role of the cert auth method may accept it either.
     pub(super) is_for_good: bool,
 }
 
 impl ClientVerifier {
-    /// For certificates of these authorities, with what these revoked and what the cluster did.
+    /// A verifier for these CAs, their revocation lists and the cluster's own revocations.
     pub fn new(
         authorities: RootCertStore,
         lists: &RevocationLists,
@@ -68,7 +68,8 @@ impl ClientVerifier {
         }))
     }
 
-    /// Whose certificate it is that comes first. `None`: nobody's, where no CA vouches for clients.
+    /// Verifies a chain and returns the parsed leaf. `None` if it is ignored because no client CA is
+    /// configured.
     pub fn judge(
         &self,
         end_entity: &CertificateDer<'_>,
@@ -99,7 +100,7 @@ impl ClientVerifier {
                 chain
                     .verify_client_cert(end_entity, intermediates, now)
                     .map_err(|error| NoClient {
-                        // Nor does it help to leave out the certificate between whose list names this one.
+                        // Omitting the intermediate whose list revokes this certificate must not help.
                         is_for_good: is_for_good(end_entity, &shown, now)
                             || self.lists.revoke(end_entity, intermediates),
                         error: explained(end_entity, error),
@@ -122,7 +123,7 @@ impl ClientVerifier {
         }
     }
 
-    /// Whose certificates count: those of the clients' CA, and of machines that joined.
+    /// The names of the accepted CAs: the client CAs and the device CA.
     pub(super) fn hints(&self) -> &[DistinguishedName] {
         &self.hints
     }
@@ -137,7 +138,7 @@ impl NoClient {
     }
 }
 
-/// Whether no other authority could vouch for such a certificate either: for what it is itself, whoever signed it.
+/// Whether the certificate itself is invalid, whichever CA signed it.
 fn is_for_good(
     certificate: &CertificateDer<'_>,
     shown: &Result<ClientCertificate, CertificateNameError>,
@@ -148,14 +149,14 @@ fn is_for_good(
         || names_no_client(shown)
 }
 
-/// Whether a certificate is a node's, or poses as a machine's: nobody comes in by it.
+/// Whether the certificate is a node's or poses as a device's. Neither is ever accepted.
 fn names_no_client(shown: &Result<ClientCertificate, CertificateNameError>) -> bool {
     use CertificateNameError::{Device, Node};
     matches!(shown, Err(Device | Node))
 }
 
-/// What the authority of machines that join is called: always the same, so that a node knows it which cannot read yet who
-/// that is.
+/// The subject of the device CA. It is constant, so that a sealed node, which cannot read that CA, still
+/// knows it.
 fn devices_authority() -> Result<Vec<DistinguishedName>, PkiError> {
     let authority = Authority::generate(AuthorityKind::Devices, "", Validity::days(1))?;
     let mut named = RootCertStore::empty();
@@ -216,7 +217,7 @@ mod tests {
         let client = clients
             .issue_client(&ClientName::parse("cn:a").unwrap(), Validity::days(1))
             .unwrap();
-        // Even were the node CA trusted here by mistake, a node stays no client.
+        // A node certificate is rejected even if the node CA is trusted here by mistake.
         let node = nodes
             .issue_node(&NodeName::new("test", "a").unwrap(), Validity::days(1))
             .unwrap();

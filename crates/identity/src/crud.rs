@@ -1,5 +1,4 @@
-//! What the configuration says of callers of the CRUD secrets API, ready to use: whose tokens they present, and who decides
-//! what they may do.
+//! The validated `[crud]` configuration: the identity provider and the policy decision point of the CRUD API.
 
 use super::{
     PolicyPoint,
@@ -12,32 +11,32 @@ use conclave_types::credential;
 use std::{fs, path::Path, sync::Arc, time::Duration};
 use zeroize::Zeroizing;
 
-/// Who calls this API, and who decides.
+/// The authentication and authorization settings of the CRUD API.
 #[derive(Default)]
 pub struct CrudSettings {
-    /// Whether nobody is served without a token.
+    /// Whether every request needs a token.
     pub needs_token: bool,
-    /// Whether a token needs the scope of what is asked.
+    /// Whether a token needs the scope of the operation.
     pub needs_scope: bool,
-    /// For whom a token has to be made out, if it says for whom it is.
+    /// The accepted audiences. Checked only if the token has an `aud` claim.
     pub audiences: Vec<String>,
-    /// Whose tokens count.
+    /// The identity provider whose tokens are accepted.
     pub provider: Option<Provider>,
-    /// Who is asked before anything is done. `None`: grants decide.
+    /// The policy decision point that authorizes every operation. If `None`, grants do.
     pub decision_point: Option<PolicyPoint>,
-    /// What it is told that a read is for.
+    /// The action name that the decision point gets for a read.
     pub read_purpose: String,
-    /// How many names a listing answers, at most.
+    /// The maximum number of names in one listing.
     pub list_limit: u32,
-    /// Whether the store for development is written to, and the routes for development are there.
+    /// Whether the development store is writable and the development routes are enabled.
     pub is_for_development: bool,
 }
 
 impl CrudSettings {
-    /// What the decision point is told of a secret beside its name: pairs that Vault's API shows too.
+    /// The custom metadata keys that are sent to the decision point. The Vault API shows them too.
     const TOLD: [&str; 3] = ["created_by", "created_at", "owner"];
 
-    /// Whether somebody decides by this pair of a secret's: then no other API changes it.
+    /// Whether a decision point depends on this custom metadata key. If so, other APIs must not change it.
     pub fn decides_by(&self, key: &str) -> bool {
         self.decision_point.is_some() && Self::TOLD.contains(&key)
     }
@@ -45,21 +44,22 @@ impl CrudSettings {
 
 /// An identity provider.
 pub struct Provider {
-    /// Who it says that it is. Empty: that is not compared.
+    /// The expected `iss` claim. Not checked if empty.
     pub issuer: String,
-    /// Where its keys lie.
+    /// Where the provider publishes its keys.
     pub keys: Published,
 }
 
-/// A key that cannot be used.
+/// An invalid configuration key.
 #[derive(Debug, thiserror::Error)]
 #[error("{key}: {reason}")]
 pub struct CrudFault {
-    /// Which.
+    /// The configuration key.
     pub key: &'static str,
-    /// Why.
+    /// What is wrong with it.
     pub reason: String,
-    /// Whether it is about a file that the configuration names: others may mend that.
+    /// Whether the fault is in a file that the key names, so that it can be fixed without changing the
+    /// configuration.
     pub is_of_file: bool,
 }
 
@@ -81,10 +81,10 @@ impl CrudFault {
 }
 
 impl CrudSettings {
-    /// From a configuration that was checked.
+    /// Builds the settings from a parsed configuration.
     ///
     /// # Errors
-    /// The key that is wrong, and why.
+    /// The invalid key and the reason.
     pub fn of(config: &Config) -> Result<Self, CrudFault> {
         let crud = &config.crud;
         let is_strict = !config.dev;
@@ -110,7 +110,8 @@ impl CrudSettings {
         })
     }
 
-    /// Keys with addresses at which others could answer in place of whoever is asked there, and what that leads to.
+    /// The configuration keys whose URL is neither HTTPS nor loopback, each with a warning about the
+    /// consequence.
     pub fn unencrypted(crud: &CrudSection) -> impl Iterator<Item = (&'static str, &'static str)> {
         const WHO: &str = "is asked without TLS: whoever is on the way there can say who calls";
         const WHAT: &str = "is asked without TLS: whoever is on the way there can decide what callers may do";
@@ -128,9 +129,9 @@ impl CrudSettings {
     }
 }
 
-/// The most names of a page, whatever is configured.
+/// The upper bound of `crud.list_limit`.
 const LIST_LIMIT_MAX: u32 = 10_000;
-/// The longest that a decision may take: some of a request's time is left for what follows.
+/// The upper bound of `crud.decision_timeout_ms`. It leaves part of the request timeout for the operation.
 const DECISION_TIMEOUT_MS_MAX: u64 = 3_000;
 
 fn check_values(crud: &CrudSection) -> Result<(), CrudFault> {
@@ -213,7 +214,7 @@ fn read(key: &'static str, path: &Path) -> Result<Zeroizing<String>, CrudFault> 
     text.map_err(|fault| CrudFault::of_file(key, fault.to_string()))
 }
 
-/// Far more than any token.
+/// The size limit of the token file, far above any real token.
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
 #[cfg(test)]

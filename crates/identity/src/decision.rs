@@ -1,58 +1,59 @@
-//! Who decided about a call beside its caller's grants: what records say of that.
+//! The authorization decision that is stored in a request's audit entry.
 
 use conclave_proto::audit_entry::ToldAccess;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// A decision about one call. Written as canonical JSON (RFC 8785): its fields stand here in the order of their names.
+/// A decision about one request. It is serialized as canonical JSON (RFC 8785), so the fields must stay in
+/// alphabetical order.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Decision {
-    /// `grants`, `scope`, or the policy decision point that was asked.
+    /// `grants`, `scope`, or the host of the policy decision point.
     pub decided_by: String,
-    /// By which whoever decided finds it again.
+    /// The decision point's ID for this decision, or else the request ID.
     pub decision_id: String,
-    /// What was decided.
+    /// The outcome.
     pub effect: Effect,
-    /// What it is bound to, where it is.
+    /// The obligations attached to the decision.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub obligations: Vec<String>,
-    /// What the call was for.
+    /// The requested operation.
     pub purpose: String,
-    /// What it was about, as its dialect names that.
+    /// The resource, as the request's API names it.
     pub resource_ref: String,
-    /// Who asked, as whoever identified them says it.
+    /// The caller, as its identity provider names it.
     pub subject: String,
 }
 
 impl Decision {
-    /// Decided by the caller's grants.
+    /// `decided_by` for a decision by the caller's grants.
     pub const GRANTS: &str = "grants";
-    /// Decided by what the caller's token is for.
+    /// `decided_by` for a decision by the token's scope.
     pub const SCOPE: &str = "scope";
 
-    /// Whether somebody else was asked, who knows each of his decisions by its id.
+    /// Whether an external policy decision point decided, which has its own ID for each decision.
     pub fn is_of_others(&self) -> bool {
         ![Self::GRANTS, Self::SCOPE].contains(&&*self.decided_by)
     }
 }
 
-/// What became of a question.
+/// The outcome of a decision.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Effect {
-    /// It may be done.
+    /// The request is allowed.
     Permit,
-    /// It may not.
+    /// The request is denied.
     Deny,
-    /// Nobody could tell: then it is not done.
+    /// No decision was obtained, so the request is not executed.
     Indeterminate,
 }
 
 impl Effect {
-    /// Each of them.
+    /// All effects.
     pub const ALL: [Self; 3] = [Self::Permit, Self::Deny, Self::Indeterminate];
 
-    /// As records have it.
+    /// The effect's name in audit entries.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Permit => "permit",
@@ -61,7 +62,7 @@ impl Effect {
         }
     }
 
-    /// The one that a word names.
+    /// The effect with this name.
     pub fn named(word: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|effect| effect.as_str() == word)
     }

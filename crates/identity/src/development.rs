@@ -1,9 +1,9 @@
-//! Development clusters: callers without a certificate are `dev`, with all rights, and so is whoever presents the root
-//! token where a token is wanted.
+//! Authentication in development clusters. A caller without a certificate is the principal `dev` and has all
+//! permissions, as has a caller that presents the root token.
 //!
-//! Only where the cluster was marked so when it was made, the configuration says so too, every
-//! listener is on loopback, and Tailscale is off; so no configuration mistake on a real cluster can
-//! open it.
+//! This applies only if the cluster was marked as a development cluster at bootstrap, the configuration says
+//! so too, every listener is on loopback, and Tailscale is off. So no configuration mistake can enable it on
+//! a production cluster.
 
 use super::Identity;
 use conclave_config::{Config, RootToken};
@@ -25,11 +25,12 @@ pub struct Development {
     root_token: Option<RootToken>,
 }
 
-/// The name of the root token in audit records.
+/// The name of the root token in audit entries.
 const ROOT: &str = "root";
 
 impl Development {
-    /// As the configuration allows; in force once [`Self::mark`] told that the cluster is marked.
+    /// Checks the conditions in the configuration. Development mode takes effect only after [`Self::mark`] is
+    /// set too.
     pub fn from_config(config: &Config) -> Self {
         let listeners = [config.api.listen, config.cluster.listen, config.metrics.listen];
         let on_loopback = listeners.iter().all(|address| address.ip().is_loopback());
@@ -49,12 +50,12 @@ impl Development {
         }
     }
 
-    /// To be set when the cluster, once known, turns out to bear the mark.
+    /// The flag to set once the cluster is known to be marked as a development cluster.
     pub fn mark(&self) -> Arc<AtomicBool> {
         self.marked.clone()
     }
 
-    /// Whether the configuration allows it.
+    /// Whether the configuration allows development mode.
     pub fn is_allowed(&self) -> bool {
         self.allowed
     }
@@ -71,7 +72,7 @@ impl Development {
         })
     }
 
-    /// Whether the configuration allows it, and the cluster bears the mark.
+    /// Whether the configuration allows development mode and the cluster is marked for it.
     pub(super) fn is_for_development(&self) -> bool {
         self.allowed && self.marked.load(Ordering::Acquire)
     }
@@ -121,7 +122,7 @@ mod tests {
         config
     }
 
-    /// By itself and by the root token, which are always in force together.
+    /// Checks access both without a credential and with the root token, which are always enabled together.
     fn is_dev(config: &Config, marked: bool, remote: &str) -> bool {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("root-token");

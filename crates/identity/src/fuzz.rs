@@ -1,4 +1,4 @@
-//! Any bytes in place of a certificate, and of what the Tailscale daemon answers.
+//! Fuzz tests of the parsers for certificates and for responses of the Tailscale daemon.
 
 use super::{
     certificate::{ClientCertificate, tests::certificate_seeds},
@@ -25,7 +25,7 @@ fn certificates() {
                 let kinds = [PrincipalKind::Tailscale, PrincipalKind::Dev];
                 assert!(!kinds.contains(&client.principal.kind()));
             }
-            // A message may name the type of a name, and nothing of it.
+            // An error may mention the type of a name, but must not quote it.
             Err(error) => assert!(error.to_string().len() < 100),
         }
         if let Ok(node) = node {

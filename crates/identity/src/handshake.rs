@@ -1,10 +1,11 @@
-//! One handshake: what its client shows, and who that is. Certificates are asked for, not required; a bad one fails it.
+//! The rustls client certificate verifier for one TLS handshake. A certificate is optional, but an invalid
+//! one fails the handshake.
 //!
-//! A certificate is good where the clients' CA vouches for it (`client_verifier`), or a role by which somebody logs in
-//! (`vouching`). Then it names nobody: whoever shows it has no rights, and can log in.
+//! A certificate is valid if the client CA signed it (`client_verifier`), or if a role of the cert auth
+//! method trusts it (`vouching`). In the second case it names no principal and can be used only to log in.
 //!
-//! Clients are told by name whose certificates count, and roles change nothing of that: many choose by it which certificate
-//! they show, or none, and one that they showed because somebody made a role would take from them who they are.
+//! Roles do not change the CA names that the handshake sends. Many clients choose their certificate by those
+//! names, so adding a role could otherwise make them present a different one and lose their identity.
 
 use super::{
     CHAIN_MAX, KnowsRoles,
@@ -23,31 +24,31 @@ use std::{
     sync::{Arc, OnceLock},
 };
 
-/// Judges the client of one handshake, and keeps who it is.
+/// Verifies the client of one handshake and stores the result.
 pub struct Handshake {
     clients: Arc<ClientVerifier>,
-    /// `None`: there are no roles that could speak for anybody.
+    /// The roles of the cert auth method, or `None` if they are not consulted.
     roles: Option<Arc<dyn KnowsRoles>>,
-    /// Whether clients are not told whose certificates count.
+    /// Whether to send no CA names, so that clients present any certificate.
     asks_for_any: bool,
     provider: Arc<CryptoProvider>,
     judged: OnceLock<Judged>,
-    /// That whoever showed the certificate has its key.
+    /// Set once the client has proved that it has the certificate's private key.
     proof: OnceLock<()>,
 }
 
-/// Whose certificate was shown.
+/// The kind of certificate that the client presented.
 enum Judged {
-    /// A client's, or a machine's that joined.
+    /// A client certificate or a device certificate.
     Client(ClientCertificate),
-    /// One that only a role speaks for, or may speak for.
+    /// A certificate that only a role trusts, or may trust.
     OfRole,
-    /// Any, where no CA is configured that vouches for clients.
+    /// An unverified certificate, because no client CA is configured.
     Any,
 }
 
 impl Handshake {
-    /// The next one, of a client that is judged by these.
+    /// Creates the verifier for one new connection.
     pub fn new(
         clients: Arc<ClientVerifier>,
         provider: Arc<CryptoProvider>,
@@ -64,7 +65,7 @@ impl Handshake {
         })
     }
 
-    /// Who it was, once it is done.
+    /// The client's certificate after the handshake, if it names a principal.
     pub fn client(&self) -> Option<&ClientCertificate> {
         match self.judged.get() {
             Some(Judged::Client(client)) => Some(client),
@@ -72,18 +73,20 @@ impl Handshake {
         }
     }
 
-    /// Whether the certificate names nobody, whatever else is known of the connection.
+    /// Whether only a role trusts the certificate. Such a connection has no identity from any other source
+    /// either.
     pub(super) fn is_of_role(&self) -> bool {
         matches!(self.judged.get(), Some(Judged::OfRole))
     }
 
-    /// Whether somebody may log in by what was shown, if a role speaks for it: he has its key, and is no machine that joined.
+    /// Whether the certificate may be used with the cert auth method: the client has its key and is not a
+    /// device.
     pub(super) fn is_for_logins(&self) -> bool {
         self.proof.get().is_some() && self.client().is_none_or(|client| !client.is_device())
     }
 
-    /// Asks whether a role speaks for somebody, while the handshake waits. Where nobody can tell, it is let through: each login
-    /// is judged by its role, and nothing else is opened by it.
+    /// Checks during the handshake whether a role trusts the chain. If that is unknown, the handshake
+    /// succeeds, because each login is checked against its role and the certificate grants nothing else.
     fn may_be_of_role(&self, end_entity: &CertificateDer<'_>, intermediates: &[CertificateDer<'_>]) -> bool {
         let chain = iter::once(end_entity).chain(intermediates);
         let chain: Vec<CertificateDer<'_>> = chain
@@ -104,7 +107,7 @@ impl Handshake {
                 self.proof.get_or_init(|| ());
                 Ok(valid)
             }
-            // Nobody is known by it.
+            // The certificate is ignored anyway, so a bad signature need not fail the handshake.
             Err(_) if matches!(self.judged.get(), Some(Judged::Any)) => {
                 Ok(HandshakeSignatureValid::assertion())
             }
@@ -200,7 +203,7 @@ mod tests {
     use rustls::{CertificateError, RootCertStore};
     use rustls_pki_types::pem::PemObject;
 
-    /// Speaks for what one authority signed, or cannot tell.
+    /// Roles that trust one CA, or `None` for roles that cannot be looked up.
     struct Speaks(Option<Vouchers>);
 
     impl KnowsRoles for Speaks {
@@ -245,7 +248,7 @@ mod tests {
         assert_eq!(shown(&issue(&clients), known()), somebody);
         assert_eq!(shown(&issue(&others), known()), Ok((None, true)));
         assert!(shown(&CertificateDer::from(certificate(&["a"], &[])), known()).is_err());
-        // Nobody can tell: the login will.
+        // The roles cannot be looked up, so the login will decide.
         assert_eq!(shown(&issue(&others), Some(Speaks(None))), Ok((None, true)));
         for nobody in [None, Some(Speaks(Some(Vouchers::new([&client_ca]))))] {
             let refused = shown(&issue(&others), nobody).unwrap_err();

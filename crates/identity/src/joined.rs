@@ -1,8 +1,8 @@
-//! Machines that joined, by the certificates that the cluster gave them.
+//! Authentication of devices by the certificates that the cluster issued to them.
 //!
-//! A handshake tells of such a certificate only that whoever shows it has its key. Whether the cluster signed it, and what
-//! the machine may do, lies in the cluster and is judged with each request: so what was answered of a deletion holds on
-//! connections that are open, and a node that is sealed or cut off says so.
+//! The handshake proves only that the client has the certificate's key. Whether the cluster signed it, and
+//! what the device may do, is stored in the cluster and checked on every request. So an acknowledged deletion
+//! also affects open connections, and a sealed or partitioned node can return a proper error.
 
 use super::{Basis, Identity, Unjudged};
 use conclave_cluster::command::Precondition;
@@ -15,32 +15,34 @@ use std::{
 };
 use tokio::time::Instant;
 
-/// A certificate that names a machine, as it was shown.
+/// A device certificate that a client presented.
 pub struct ShownDevice {
-    /// Whom it names.
+    /// The device that it names.
     pub name: DeviceName,
-    /// All of it.
+    /// The certificate in DER.
     pub certificate: CertificateDer<'static>,
     vouched: Mutex<Vouched>,
 }
 
-/// What is known of a certificate.
+/// The cached result of verifying a certificate against the device CA.
 #[derive(Clone, Copy, PartialEq, Eq, Default)]
 enum Vouched {
-    /// Nobody has looked yet.
+    /// Not verified yet.
     #[default]
     Unknown,
-    /// While this holds it is as good as when it was looked at.
+    /// Verified. The result stays valid while this precondition on the CA holds.
     While(Precondition),
-    /// The cluster signed none such, and will not say otherwise later.
+    /// The cluster did not sign it. This result is final.
     Never,
 }
 
-/// Knows the machines that joined.
+/// The registry of enrolled devices.
 pub trait KnowsDevices: Send + Sync {
-    /// Who a machine is, with its rights and by what it was judged. `None`: the cluster did not sign the certificate, or the
-    /// machine was deleted, or waits for its approval. That is said only by all that was committed before this was asked. Each
-    /// source, by the address that it calls `from`, has a share of those who wait for that.
+    /// Authenticates a device, and returns its grants and the preconditions of that result.
+    ///
+    /// Returns `None`, but only after a read barrier, if the cluster did not sign the certificate or the
+    /// device is deleted or not approved. The number of requests that wait for that barrier is limited per
+    /// source address `from`.
     fn recognise(
         &self,
         shown: Arc<ShownDevice>,
@@ -49,11 +51,11 @@ pub trait KnowsDevices: Send + Sync {
     ) -> BoxFuture<'_, Result<Option<Recognised>, Unjudged>>;
 }
 
-/// A caller who was recognised.
+/// An authenticated caller.
 #[derive(Clone)]
 pub struct Recognised {
     pub identity: Identity,
-    /// By what else than the configuration: nothing where that says all.
+    /// The preconditions of the authentication. Empty if it depends only on the configuration.
     pub basis: Basis,
 }
 
@@ -66,27 +68,27 @@ impl ShownDevice {
         }
     }
 
-    /// Whether the cluster was seen to vouch for it, when the authorities were the same.
+    /// Whether the certificate was verified against this revision of the device CA.
     pub fn is_vouched(&self, unchanged: Precondition) -> bool {
         *self.vouched() == Vouched::While(unchanged)
     }
 
-    /// Whether it ever was.
+    /// Whether the certificate was ever verified.
     pub fn was_vouched(&self) -> bool {
         matches!(*self.vouched(), Vouched::While(_))
     }
 
-    /// The cluster vouches for it, as long as this holds.
+    /// Caches a successful verification, which is valid while `unchanged` holds.
     pub fn note_vouched(&self, unchanged: Precondition) {
         *self.vouched() = Vouched::While(unchanged);
     }
 
-    /// Whether the cluster is known not to have signed it.
+    /// Whether the cluster is known not to have signed the certificate.
     pub fn is_strange(&self) -> bool {
         *self.vouched() == Vouched::Never
     }
 
-    /// The cluster did not sign it.
+    /// Caches that the cluster did not sign the certificate.
     pub fn note_strange(&self) {
         *self.vouched() = Vouched::Never;
     }

@@ -1,16 +1,18 @@
-//! Who calls. A connection has one identity, from one source; rights of two are never united.
+//! Authentication of callers. A connection has one identity from one source, and the permissions of two
+//! identities are never combined (rule 12). The sources are, in order of precedence:
 //!
-//! 1. A token in the request, in APIs whose callers are known by one: there nothing else counts (`development`).
-//! 2. A client certificate, where one was shown (`handshake`, `certificate`); that of a machine which joined, as the cluster
-//!    judges it (`joined`). One that only a role speaks for, by which somebody logs in, names nobody (`vouching`).
-//! 3. The tailnet, where the connection came in through it (`tailscale`).
-//! 4. In a development cluster, everybody else on loopback (`development`).
+//! 1. A token in the request, for APIs that authenticate by token. There the connection's identity is
+//!    ignored.
+//! 2. A client certificate (`handshake`, `certificate`) or a device certificate (`device`). A certificate
+//!    that only a role of the cert auth method trusts names no principal (`vouching`).
+//! 3. The tailnet, if the connection arrived through it (`tailscale`).
+//! 4. In a development cluster, any other caller on loopback (`development`).
 //!
-//! Nothing else that a request says about its caller is believed: forwarding headers are ignored.
-//! A caller without an identity is refused, logged and counted, and writes nothing into the log.
+//! Nothing else in a request is trusted, including forwarding headers. An unauthenticated caller is rejected,
+//! logged and counted, and adds nothing to the Raft log.
 //!
-//! May depend on `conclave-seal`, `conclave-config`, `conclave-proto`, `conclave-outbound`, `conclave-pki` and the
-//! crates below them.
+//! May depend on `conclave-seal`, `conclave-config`, `conclave-proto`, `conclave-outbound`, `conclave-pki`
+//! and the crates below them.
 
 mod basis;
 mod caller;
@@ -59,27 +61,27 @@ use tokio::{
     time::{Instant as Deadline, timeout},
 };
 
-/// Who calls, with what rights.
+/// An authenticated principal and its grants.
 #[derive(Clone)]
 pub struct Identity {
-    /// Who.
+    /// The caller's name.
     pub principal: Principal,
-    /// The tailnet node that it calls from, where that is known.
+    /// The caller's tailnet node, if known.
     pub device: Option<String>,
     /// What the caller may do.
     pub grants: Arc<Grants>,
 }
 
-/// Why nobody could be recognised. Logged; the caller hears only that it is so.
+/// Why authentication failed. The reason is logged but not sent to the caller.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum Unidentified {
-    /// Neither a certificate nor a tailnet address.
+    /// The caller has neither a certificate nor a tailnet address.
     #[error("no client certificate was shown")]
     NoCertificate,
-    /// The API wants a token, and there is none.
+    /// The API requires a token and none was presented.
     #[error("no token was presented")]
     TokenMissing,
-    /// Nobody has this token, or it has no force here.
+    /// The token is unknown or not valid here.
     #[error("the token that was presented is not known")]
     TokenUnknown,
     /// The certificate expired while its connection was open.
@@ -88,46 +90,46 @@ pub enum Unidentified {
     /// The certificate was revoked while its connection was open.
     #[error("the client certificate was revoked")]
     CertificateRevoked,
-    /// The certificate is one that only a role speaks for.
+    /// Only a role of the cert auth method trusts the certificate.
     #[error(
         "the client certificate is of no CA of the clients' (`tls.client_authority`): it is good for logging in by it \
          (`auth/cert`), and for nothing else"
     )]
     CertificateOfRole,
-    /// A machine's certificate that is not in force.
+    /// The device is deleted or not approved, or this cluster did not sign its certificate.
     #[error(
         "the certificate of a machine that joined is not in force: the machine was deleted or waits for its approval, or \
          this cluster did not sign it"
     )]
     DeviceUnknown,
-    /// Nobody can tell now whether somebody is recognised. It is no refusal.
+    /// The node cannot authenticate the caller now. This is an outage, not a denial.
     #[error(transparent)]
     Unjudged(#[from] Unjudged),
-    /// The connection didn't come in through the tailnet.
+    /// The connection did not arrive through the tailnet.
     #[error("no client certificate was shown, and the connection did not come in through the tailnet")]
     NotOnTailnet,
-    /// The daemon cannot be asked.
+    /// The Tailscale daemon is unreachable.
     #[error("the Tailscale daemon at {socket} cannot be asked: {reason}")]
     DaemonGone { socket: String, reason: String },
-    /// The daemon passes callers on by loopback, and this one is none of them.
+    /// The daemon forwards tailnet connections over loopback, and this connection is not one of them.
     #[error(
         "no client certificate was shown, and the connection is from this machine, not from the Tailscale daemon, \
          which runs without a network device (userspace networking) and passes on callers of the tailnet by loopback"
     )]
     UserspaceNetworking,
-    /// The daemon doesn't know the caller.
+    /// The daemon does not know the caller.
     #[error("the Tailscale daemon does not know the caller")]
     UnknownToDaemon,
-    /// The daemon's answer cannot be used.
+    /// The daemon's response is invalid.
     #[error("the Tailscale daemon's answer cannot be used: {0}")]
     UnusableAnswer(String),
-    /// More callers than are let in wait for the daemon.
+    /// Too many callers are waiting for the daemon.
     #[error("too many callers wait for the Tailscale daemon")]
     TooManyWaiting,
 }
 
 impl Unidentified {
-    /// One word for metrics, the same whatever the details are.
+    /// The reason as a metric label, without details.
     pub fn kind(&self) -> &'static str {
         match self {
             Self::NoCertificate => "no_certificate",
@@ -148,7 +150,7 @@ impl Unidentified {
     }
 }
 
-/// The sources, asked in their order.
+/// Authenticates connections by trying the identity sources in order.
 pub struct Identifier {
     configured: Arc<ConfiguredGrants>,
     certificates: Arc<Certificates>,
@@ -159,32 +161,33 @@ pub struct Identifier {
     devices: Option<Arc<dyn KnowsDevices>>,
 }
 
-/// What is known of a connection from its start.
+/// A connection's addresses and client certificate, and its cached tailnet identity.
 pub struct ConnectionIdentity {
     /// The socket's own address.
     pub local: SocketAddr,
     /// The caller's address.
     pub remote: SocketAddr,
-    /// The certificate, where one was shown that names somebody.
+    /// The client certificate, if it names a principal.
     pub certificate: Option<ClientCertificate>,
-    /// All that were shown, the client's own first, if somebody may log in by that: he has its key.
+    /// The presented chain, leaf first, for the cert auth method. Empty unless the client proved that it has
+    /// the key.
     pub for_logins: Arc<[CertificateDer<'static>]>,
-    /// It names nobody, whatever else is known of the connection.
+    /// Whether only a role trusts the certificate. Such a connection has no identity.
     is_of_role: bool,
     tailnet: Mutex<Option<(Instant, Result<Identity, Unidentified>)>>,
 }
 
-/// How long the tailnet's answer about one connection is believed.
+/// How long a connection's tailnet identity is cached.
 const TAILNET_ANSWER_LIFETIME: Duration = Duration::from_secs(10);
-/// How long a failure is: long enough that a daemon which hangs is not asked again by each caller.
+/// How long a failure is cached, so that callers do not each wait for a hung daemon.
 const FAILURE_LIFETIME: Duration = Duration::from_secs(1);
-/// How long the recognition of a caller may take in all.
+/// The total timeout of authenticating a tailnet caller.
 const TAILNET_TIMEOUT: Duration = Duration::from_secs(4);
-/// Callers that may wait for the daemon at once. The others are refused.
+/// The maximum number of callers that wait for the daemon. Further ones are rejected.
 const WAITING_FOR_TAILSCALE: usize = 256;
 
 impl Identifier {
-    /// The sources of one node.
+    /// Creates a node's authenticator.
     pub fn new(
         configured: Arc<ConfiguredGrants>,
         certificates: Arc<Certificates>,
@@ -202,7 +205,7 @@ impl Identifier {
         }
     }
 
-    /// The same, where machines join.
+    /// Adds the device registry, which enables device certificates.
     pub fn knowing(self, devices: Arc<dyn KnowsDevices>) -> Self {
         Self {
             devices: Some(devices),
@@ -210,18 +213,18 @@ impl Identifier {
         }
     }
 
-    /// Whether this is a node of a cluster for development, where everybody on this machine has all rights.
+    /// Whether this is a development cluster, in which every local process has all permissions.
     pub fn is_for_development(&self) -> bool {
         self.development.is_for_development()
     }
 
-    /// Those who say who somebody is, where an API asks them.
+    /// The cache of identity providers, for APIs that verify JWTs.
     pub fn providers(&self) -> &jwt::Providers {
         &self.providers
     }
 
-    /// Recognises the caller. Grants of the configuration are those in force now, not those of the
-    /// connection's start.
+    /// Authenticates a connection's caller. It gets the current configured grants, not those from when the
+    /// connection opened.
     pub async fn recognise(
         &self,
         connection: &ConnectionIdentity,
@@ -249,7 +252,7 @@ impl Identifier {
         Ok(())
     }
 
-    /// Recognises a caller that is no machine of the cluster's.
+    /// Authenticates a caller that is not a device.
     async fn identify(&self, connection: &ConnectionIdentity) -> Result<Identity, Unidentified> {
         if connection.is_of_role {
             return Err(Unidentified::CertificateOfRole);
@@ -276,7 +279,7 @@ impl Identifier {
             .ok_or(Unidentified::NoCertificate)
     }
 
-    /// Recognises the caller by the token that it presents. Who it is by its connection does not count.
+    /// Authenticates a caller by a development cluster's root token. The connection's identity is ignored.
     pub fn identify_by_token(
         &self,
         connection: &ConnectionIdentity,
@@ -303,7 +306,7 @@ impl Identifier {
 }
 
 impl ConnectionIdentity {
-    /// A connection between these addresses, whose handshake showed this certificate.
+    /// A connection with these addresses and this client certificate.
     pub fn new(local: SocketAddr, remote: SocketAddr, certificate: Option<ClientCertificate>) -> Self {
         Self {
             local: canonical(local),
@@ -315,7 +318,7 @@ impl ConnectionIdentity {
         }
     }
 
-    /// One between these addresses, after this handshake, in which this chain was shown.
+    /// A connection after `handshake`, in which the client presented `chain`.
     pub fn after(
         handshake: &Handshake,
         (local, remote): (SocketAddr, SocketAddr),
@@ -341,20 +344,20 @@ impl ConnectionIdentity {
         answer
     }
 
-    /// What is known already, without waiting.
+    /// The cached tailnet identity, without waiting.
     fn known_on_tailnet(&self) -> Option<Result<Identity, Unidentified>> {
         let known = self.tailnet.try_lock().ok()?;
         fresh(&known, TAILNET_ANSWER_LIFETIME)
     }
 }
 
-/// From when on an answer ages: one that helps from the question on, a failure from its end on, for
-/// callers that waited meanwhile shall not ask in vain as well.
+/// The time from which a cached result ages. A success ages from the start of the request. A failure ages
+/// from its end, so that callers who waited for it do not repeat it.
 fn as_of<T>(asked: Instant, answer: &Result<T, Unidentified>) -> Instant {
     if answer.is_ok() { asked } else { Instant::now() }
 }
 
-/// An answer that is not too old to be believed.
+/// The cached result, unless it has expired.
 fn fresh<T: Clone>(
     known: &Option<(Instant, Result<T, Unidentified>)>,
     lifetime: Duration,
@@ -368,7 +371,7 @@ fn fresh<T: Clone>(
     (since.elapsed() < lifetime).then(|| answer.clone())
 }
 
-/// Writes IPv4-mapped IPv6 addresses plainly, as the daemon knows them.
+/// Converts an IPv4-mapped IPv6 address to IPv4, as the daemon expects.
 fn canonical(address: SocketAddr) -> SocketAddr {
     SocketAddr::new(address.ip().to_canonical(), address.port())
 }
@@ -379,7 +382,7 @@ pub(crate) mod tests {
     use conclave_raft::transport::certificates::Fingerprint;
     use conclave_types::grants::{Action, GrantsTable};
 
-    /// A certificate that is valid for so long.
+    /// A certificate that is valid for `lifetime`.
     pub(crate) fn shown(principal: &str, lifetime: Duration) -> ClientCertificate {
         ClientCertificate {
             principal: principal.parse().unwrap(),

@@ -1,7 +1,7 @@
-//! A policy decision point that is asked before something is done, by the
-//! [Authorization API 1.0](https://openid.net/specs/authorization-api-1_0.html) (AuthZEN).
+//! The client of a policy decision point, using the AuthZEN [Authorization API
+//! 1.0](https://openid.net/specs/authorization-api-1_0.html).
 //!
-//! Each question is asked anew: nothing is remembered. So what a decision says of its own lifetime or uses holds by itself.
+//! Decisions are never cached, so obligations that limit a decision's lifetime or uses are met automatically.
 //! Only `"decision": true` permits.
 
 use super::jwt::{Answered, Calls, ProviderError, Site};
@@ -13,84 +13,84 @@ use std::{sync::Arc, time::Duration};
 use tokio::time::{Instant, timeout_at};
 use zeroize::Zeroizing;
 
-/// Where decisions are made, and which of their conditions may be left alone.
+/// The configuration of a policy decision point.
 #[derive(Clone)]
 pub struct PolicyPoint {
-    /// Below which the API lies.
+    /// The base URL of its API.
     pub site: Site,
-    /// What is presented there, where something is.
+    /// The bearer token to present, if any.
     pub token: Option<Arc<Zeroizing<String>>>,
-    /// How long it may take to answer.
+    /// The timeout of a decision, including retries.
     pub timeout: Duration,
-    /// How often it is asked again that did not answer.
+    /// How often a request without a response is retried.
     pub retries: u32,
-    /// Obligations that need not be kept.
+    /// The obligations that may be ignored.
     pub advisory: Vec<String>,
 }
 
-/// One question.
+/// An AuthZEN evaluation request.
 #[derive(Clone, Serialize)]
 pub struct Question {
-    /// Who wants to do it.
+    /// The caller.
     pub subject: Entity,
-    /// What.
+    /// The requested operation.
     pub action: Named,
-    /// To what.
+    /// The target of the operation.
     pub resource: Entity,
-    /// What else is known of the request.
+    /// Further facts about the request.
     #[serde(skip_serializing_if = "Map::is_empty")]
     pub context: Map<String, Value>,
 }
 
-/// Somebody, or something.
+/// An AuthZEN subject or resource.
 #[derive(Clone, Serialize)]
 pub struct Entity {
-    /// Of which kind.
+    /// The entity's type.
     #[serde(rename = "type")]
     pub kind: String,
-    /// Which one.
+    /// The entity's ID.
     pub id: String,
-    /// What is known of it.
+    /// The entity's attributes.
     #[serde(skip_serializing_if = "Map::is_empty")]
     pub properties: Map<String, Value>,
 }
 
-/// What is called by a name.
+/// An AuthZEN action.
 #[derive(Clone, Serialize)]
 pub struct Named {
-    /// That name.
+    /// The action's name.
     pub name: String,
 }
 
-/// What was decided.
+/// The decision point's verdict.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Verdict {
-    /// Whether it may be done.
+    /// Whether the operation is permitted.
     pub is_permitted: bool,
-    /// Under which id whoever decided knows that.
+    /// The decision point's ID for this decision, or a random one if it gave none.
     pub id: String,
-    /// To what it is bound.
+    /// The names of the attached obligations.
     pub obligations: Vec<String>,
 }
 
-/// Why nothing was decided. It says nothing of the question.
+/// Why no decision was obtained. No message quotes the request.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum Undecided {
-    /// It was not asked, or gave no answer.
+    /// The HTTP request failed.
     #[error("the policy decision point {0}")]
     Unanswered(#[from] ProviderError),
-    /// It answered with another status than 200.
+    /// The response's status was not 200.
     #[error("the policy decision point refused to decide: {0}")]
     Refused(StatusCode),
-    /// It did not answer in time.
+    /// The request timed out.
     #[error("the policy decision point did not answer in time")]
     Late,
-    /// Its answer is none.
+    /// The response is not a valid decision.
     #[error("the policy decision point gave an answer that is no decision")]
     Unusable,
 }
 
-/// Conditions that hold by themselves where each request is asked for.
+/// The obligations that are met automatically, because decisions are never cached.
 const KEPT_BY_ASKING: [&str; 6] = [
     "lifetime",
     "max_uses",
@@ -103,12 +103,12 @@ const ONE: &str = "access/v1/evaluation";
 const SEVERAL: &str = "access/v1/evaluations";
 
 impl PolicyPoint {
-    /// How records call it.
+    /// The decision point's name in audit entries.
     pub fn name(&self) -> String {
         self.site.host()
     }
 
-    /// Asks one question.
+    /// Requests one decision.
     pub async fn ask(
         &self,
         calls: &Calls,
@@ -120,7 +120,7 @@ impl PolicyPoint {
         self.verdict(&answer)
     }
 
-    /// Asks several at once. One that is not answered leaves the others as they are.
+    /// Requests several decisions in one batch. An invalid one does not affect the others.
     pub async fn ask_all(
         &self,
         calls: &Calls,
@@ -184,7 +184,7 @@ impl PolicyPoint {
         }
     }
 
-    /// What an answer decides. An obligation that nobody here knows is none that is kept: then it may not be done.
+    /// Parses a decision. An obligation that is neither met nor advisory turns a permit into a denial.
     fn verdict(&self, answer: &Value) -> Result<Verdict, Undecided> {
         let decision = answer.get("decision").and_then(Value::as_bool);
         let decision = decision.ok_or(Undecided::Unusable)?;
@@ -204,9 +204,9 @@ impl PolicyPoint {
     }
 }
 
-/// The longest id or name that is taken from an answer: they are recorded.
+/// The maximum length of an ID or name from a response. They are stored in the audit log.
 const TEXT_BYTES_MAX: usize = 256;
-/// The most obligations.
+/// The maximum number of obligations in a decision.
 const OBLIGATIONS_MAX: usize = 32;
 
 fn text(value: &Value) -> Option<String> {
@@ -219,8 +219,8 @@ fn text(value: &Value) -> Option<String> {
     (is_short && !text.chars().any(char::is_control)).then_some(text)
 }
 
-/// The names of obligations: texts, or objects with an `id`, `type` or `name`, or the fields of one object. `None`: it
-/// cannot be told which these are.
+/// The names of a decision's obligations. They may be a list of strings, a list of objects with an `id`,
+/// `type` or `name`, or the keys of one object. `None` for any other form.
 fn named(obligations: &Value) -> Option<Vec<String>> {
     let names: Option<Vec<String>> = match obligations {
         Value::Null => Some(Vec::new()),

@@ -1,18 +1,20 @@
-//! Whether a connection from loopback is the Tailscale daemon's own.
+//! Checks that a loopback connection comes from the Tailscale daemon.
 //!
-//! A daemon without a network device knows callers by the port from which it passes them on. The kernel gives one port
-//! to several connections where they go to different places, so that another program of this machine could come from
-//! the port of somebody's connection to another service. So the socket at the other end must be the only one with its
-//! address, and belong to the user that the daemon runs as.
+//! With userspace networking, the daemon identifies a caller by the source port from which it forwards the
+//! connection. The kernel can give the same port to connections with different destinations, so a local
+//! process could reuse the port of a tailnet user's connection to another service. Therefore the peer socket
+//! must be the only one with its address, and must belong to the daemon's user.
 
 use std::{fs, net::SocketAddrV4};
 
 /// The sockets of this network namespace (proc_pid_net(5)).
 const SOCKETS: &str = "/proc/self/net/tcp";
-/// What the kernel shows in place of a user that has no number in this namespace (user_namespaces(7)).
+/// The overflow UID, which the kernel shows for a user that is unmapped in this namespace
+/// (user_namespaces(7)).
 const UNKNOWN_USER: u32 = 65534;
 
-/// Whether the other end of the connection from `remote` to `local` is this user's, and no other socket has its address.
+/// Whether the socket that connects from `remote` to `local` belongs to `user`, and no other socket has its
+/// address.
 pub(super) fn is_sole_socket(local: SocketAddrV4, remote: SocketAddrV4, user: u32) -> bool {
     fs::read_to_string(SOCKETS).is_ok_and(|table| is_sole_in(&table, local, remote, user))
 }
@@ -24,7 +26,7 @@ fn is_sole_in(table: &str, local: SocketAddrV4, remote: SocketAddrV4, user: u32)
         let mut columns = line.split_ascii_whitespace().skip(1);
         let (address, peer, state) = (columns.next()?, columns.next()?, columns.next()?);
         let (owner, inode) = (columns.nth(3)?, columns.nth(1)?);
-        // Without an inode it was closed, and only its address rests.
+        // A socket without an inode is closed and only lingers, as in TIME_WAIT.
         (address == theirs && inode != "0").then_some((peer, state, owner))
     });
     let found = at_other_end.next();
@@ -34,7 +36,7 @@ fn is_sole_in(table: &str, local: SocketAddrV4, remote: SocketAddrV4, user: u32)
         && at_other_end.next().is_none()
 }
 
-/// As the table writes it: the address as a number of this machine, the port as people do.
+/// Formats an address as the kernel's table does: in hexadecimal, with the IP address in native byte order.
 fn as_shown(address: SocketAddrV4) -> String {
     format!(
         "{:08X}:{:04X}",

@@ -1,12 +1,13 @@
-//! The certificates that the cluster revoked.
+//! The cluster's list of revoked certificates.
 //!
-//! A revocation is a place in the system's namespace, named by the first half of the certificate's
-//! fingerprint. Who has a certificate of that fingerprint is refused on every node from when it has applied
-//! that, sealed or not: there is nothing to open. What was ever there counts: deleted, it leaves its numbers
-//! behind for good, so nobody takes a revocation back, whichever node's certificate he stole.
+//! A revocation is a row in the system namespace whose name key is the first half of the certificate's
+//! fingerprint. Each node rejects the certificate as soon as it has applied the row, even while sealed,
+//! because nothing needs decrypting. A deleted row leaves permanent tombstones, which count too. So a
+//! revocation cannot be undone, even with a stolen node certificate.
 //!
-//! What is known here is as old as this node's state. So callers with a certificate are served only while that
-//! is within the staleness bound of polls, but at least two seconds, also after a start or by a node that was cut off.
+//! A node's list is only as fresh as its state. Callers with a certificate are therefore served only while
+//! that state is within the staleness bound of polls (at least 2 s). This also applies after a restart or a
+//! partition.
 
 use conclave_cluster::{
     command::{Activation, Command, Create, NumberChoice, Operation, Outcome, Put, Refusal, SameValue, Step},
@@ -39,14 +40,14 @@ use tokio::{
 
 const LOG_TARGET: &str = "conclave::identity::revocations";
 
-/// Revocations of one cluster, as one node knows them.
+/// One node's view of the cluster's revocations.
 pub struct Revocations {
     cluster: Cluster,
     certificates: Arc<Certificates>,
-    /// The files of the authorities that vouch for callers and nodes.
+    /// The files of the client and node CAs.
     authorities: Vec<PathBuf>,
     bound: Duration,
-    /// A moment at which nothing was revoked that is not known here, by clocks that count suspension.
+    /// The latest time up to which this node knows every revocation, on clocks that count suspend.
     known: watch::Sender<Option<Noted>>,
 }
 
@@ -55,13 +56,13 @@ pub struct Revocations {
 pub struct Revoked {
     /// The first half of its fingerprint.
     pub start: FingerprintStart,
-    /// All of it; `None`: somebody deleted the record, and the certificate stays revoked.
+    /// The full fingerprint. `None` if the row's value was deleted; the certificate stays revoked.
     pub fingerprint: Option<Fingerprint>,
-    /// State time in milliseconds when it was revoked.
+    /// The state time of the revocation, in milliseconds.
     pub revoked_ms: Option<u64>,
 }
 
-/// Why a certificate was not revoked.
+/// Why a revocation failed.
 #[derive(Debug, thiserror::Error)]
 pub enum RevokeError {
     #[error(transparent)]
@@ -79,27 +80,29 @@ pub enum RevokeError {
     TooManyStrange,
 }
 
-/// What is stored, in clear: a hash of a certificate, which tells nothing to who does not have it.
+/// A revocation's value. It is stored unencrypted, because a fingerprint reveals nothing without the
+/// certificate.
 #[derive(Serialize, Deserialize)]
 struct Stored {
     fingerprint: [u8; 32],
 }
 
-/// Where revocations lie.
+/// The store that holds revocations.
 const STORE: Token = Token::REVOKED_CERTIFICATES;
-/// The most certificates that are revoked one by one.
+/// The maximum number of individually revoked certificates.
 const REVOKED_MAX: usize = 100_000;
-/// With so many revoked, only those are revoked that could be used. So whoever revokes what he invented takes no
-/// place from a certificate that was stolen.
+/// Beyond this many revocations, only certificates that were seen or that a cluster CA signed can be revoked.
+/// So made-up fingerprints cannot use up the capacity that a stolen certificate needs.
 const STRANGE_MAX: usize = 10_000;
-/// With less, no majority would confirm in time that nothing else is revoked, and nobody with a certificate be served.
+/// The minimum staleness bound. With less, a quorum could not confirm the list in time, and no caller with a
+/// certificate would be served.
 const BOUND_MIN: Duration = Duration::from_secs(2);
-/// Changes that come together are looked at together.
+/// How long to wait for further changes, so that they are processed in one batch.
 const TOGETHER: Duration = Duration::from_millis(50);
 
 impl Revocations {
-    /// Reads what is revoked, and follows the cluster until the last handle is dropped. Callers wait at most
-    /// `bound`, or two seconds if that is less, longer than it takes this node to catch up.
+    /// Loads the revocations and keeps them current until the last handle is dropped. `bound` is the maximum
+    /// staleness of the list, and is raised to at least 2 s.
     pub fn follow(
         cluster: Cluster,
         certificates: Arc<Certificates>,
@@ -119,15 +122,16 @@ impl Revocations {
         Ok(revocations)
     }
 
-    /// What this node knows of certificates.
+    /// This node's registry of revoked and seen certificates.
     pub fn certificates(&self) -> &Arc<Certificates> {
         &self.certificates
     }
 
-    /// Waits until nothing is unknown here that was revoked longer ago than the bound. False: the
-    /// deadline passed first, because no majority answers or this node lacks much.
+    /// Waits until the list is within the staleness bound. Returns false if the deadline passes first,
+    /// because there is no quorum or this node is far behind.
     pub async fn are_known(&self, deadline: Instant) -> bool {
-        // The harness's pollers have certificates: this bound would hide that the polls' own is gone.
+        // The test harness polls with certificates, so this bound would mask the planted removal of the
+        // polls' own bound.
         #[cfg(feature = "planted-faults")]
         if conclave_raft::planted::is_planted("unbounded-polls") {
             return true;
@@ -143,8 +147,8 @@ impl Revocations {
         matches!(timeout_at(deadline, caught_up).await, Ok(Ok(_)))
     }
 
-    /// Revokes a certificate, for good. The caller has recorded who wants it. `chain` is the certificate with its
-    /// intermediates, where they are known. False: it was revoked before.
+    /// Revokes a certificate permanently. The caller must have audited the request. `chain` is the
+    /// certificate and its intermediates, if known. Returns false if it was already revoked.
     pub async fn revoke(
         &self,
         fingerprint: Fingerprint,
@@ -167,7 +171,7 @@ impl Revocations {
         let answer = self.cluster.propose(command(fingerprint), deadline).await?;
         match answer.outcome {
             Outcome::Done(_) => {}
-            // Something lies there: it is revoked.
+            // The row exists, so the certificate is already revoked.
             Outcome::Refused {
                 refusal: Refusal::OtherSecret { .. },
                 ..
@@ -178,12 +182,13 @@ impl Revocations {
         Ok(true)
     }
 
-    /// Everything that is revoked.
+    /// Lists all revocations.
     pub fn all(&self) -> io::Result<Vec<Revoked>> {
         let view = self.cluster.view();
         let mut all = Vec::new();
         for (name, place) in view.places(SYSTEM, STORE)? {
-            // A record about a place makes a row as well; only what had a value there is revoked.
+            // An audit entry about a name key also creates a row. Only one that has or had a value is a
+            // revocation.
             if place.secret.is_none() && place.tombstones.is_empty() {
                 continue;
             }
@@ -209,7 +214,7 @@ impl Revocations {
         Ok(all)
     }
 
-    /// Whether an authority of this cluster vouches for a certificate now.
+    /// Whether the chain currently verifies against one of this cluster's CAs.
     fn is_vouched_for(&self, chain: &[CertificateDer<'_>]) -> bool {
         let Some((certificate, intermediates)) = chain.split_first() else {
             return false;
@@ -227,7 +232,7 @@ impl Revocations {
             })
     }
 
-    /// Takes note of everything that is revoked in this node's state.
+    /// Loads all revocations from this node's state.
     fn read(&self) -> io::Result<()> {
         let before = self.certificates.revoked_count();
         let places = self.cluster.view().places(SYSTEM, STORE)?;
@@ -241,7 +246,7 @@ impl Revocations {
         Ok(())
     }
 
-    /// This node cannot tell otherwise why nobody speaks to it any more.
+    /// Logs an error if this node's own certificate is revoked, which is otherwise hard to diagnose.
     fn say_if_own(&self) {
         for (fingerprint, shown) in self.certificates.all_shown() {
             if shown.by == ShownBy::Itself && self.certificates.is_revoked(&fingerprint) {
@@ -285,7 +290,7 @@ async fn follow(revocations: Weak<Revocations>, mut changes: broadcast::Receiver
                 }
             }
         }
-        // What is reported by now covers everything that was waited for.
+        // The notifications queued by now cover every change up to the read barrier.
         let mut next = changed.map(|changed| changed.map_err(|_| TryRecvError::Lagged(0)));
         loop {
             match next.take().unwrap_or_else(|| changes.try_recv()) {
@@ -320,17 +325,17 @@ async fn follow(revocations: Weak<Revocations>, mut changes: broadcast::Receiver
     }
 }
 
-/// What changed in the state since the revocations were last read. What cannot be read stays, and until it was,
-/// nothing counts as known.
+/// The state changes since the revocations were last loaded. After a failed load they stay pending, and the
+/// list does not count as current.
 #[derive(Default)]
 struct Unread {
     secrets: Vec<SecretId>,
-    /// Anything may have changed.
+    /// Whether changes were missed, so that anything may have changed.
     is_unclear: bool,
 }
 
 impl Unread {
-    /// Reads the revocations, if one of the changes concerns them.
+    /// Reloads the revocations if a pending change may affect them.
     fn read(
         &mut self,
         concern: impl FnOnce(&[SecretId]) -> io::Result<bool>,
@@ -356,7 +361,8 @@ fn concern_revocations(view: &StateView, secrets: &[SecretId]) -> io::Result<boo
     Ok(false)
 }
 
-/// Makes the place, if it is not there. The caller has recorded who wants it; that it was done, the core records.
+/// The command that creates a revocation's row, unless it exists. The caller audits who requested it, and the
+/// state machine audits the write itself.
 fn command(fingerprint: Fingerprint) -> Command {
     let stored = Stored {
         fingerprint: fingerprint.0,
@@ -425,7 +431,7 @@ mod tests {
                 || Err(fails()),
             );
             assert!(failed.is_err());
-            // Nothing was reported since.
+            // No further change was reported.
             assert!(unread.read(|_| Ok(false), || Err(fails())).is_err());
             let mut times = 0;
             for _ in 0..2 {

@@ -1,9 +1,9 @@
-//! From where somebody calls, where callers are counted by that.
+//! Groups client addresses into sources, for per-source limits.
 
 use std::net::{IpAddr, Ipv6Addr};
 
-/// The source that an address belongs to: itself, or its network of 64 bits, for one host has as many addresses of IPv6 as it
-/// likes there.
+/// An address's source: an IPv4 address itself, or an IPv6 address's /64 network, because one host can use
+/// any address in it.
 pub fn source_of(address: IpAddr) -> IpAddr {
     match address.to_canonical() {
         IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() & !u128::from(u64::MAX)).into(),

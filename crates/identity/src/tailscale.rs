@@ -1,12 +1,10 @@
-//! Tailnet callers: the local daemon tells who has the address at the connection's other end.
+//! Authentication of tailnet callers. The local Tailscale daemon reports who owns a connection's peer
+//! address, through `/localapi/v0/status` and `/localapi/v0/whois`.
 //!
-//! The daemon is asked only about connections that came in through the tailnet, which is so when
-//! the socket's own address is one of the daemon's. (Otherwise somebody on another network with an
-//! address of the tailnet's range would be taken for its owner.) A daemon without a network device
-//! passes callers on from loopback, each by a port that it knows the caller by; then what it says counts
-//! only for a connection that is its own (`proxied`).
-//!
-//! The routes are those of the daemon's local API: `/localapi/v0/status`, `/localapi/v0/whois`.
+//! The daemon is queried only if the connection's local address is one of the daemon's own. Otherwise an
+//! attacker on another network could use an address from the tailnet's range and pass as its owner. With
+//! userspace networking the daemon forwards connections over loopback and identifies them by source port, so
+//! its response is trusted only for its own sockets (`proxied`).
 
 use super::{Identity, Unidentified, as_of, fresh, proxied};
 use bytes::Bytes;
@@ -27,25 +25,25 @@ use tokio::{net::UnixStream, sync::Mutex, time::timeout};
 
 const LOG_TARGET: &str = "conclave::identity::tailscale";
 
-/// The local daemon.
+/// The client of the local Tailscale daemon.
 pub struct Tailscale {
     socket: PathBuf,
     status: Mutex<Option<(Instant, Result<DaemonStatus, Unidentified>)>>,
-    /// When a rule that cannot be used was last told.
+    /// When an invalid rule was last logged.
     told: BlockingMutex<Option<Instant>>,
 }
 
 /// The capability whose values are grants, in setec's form.
 const CAPABILITY: &str = "tailscale.com/cap/secrets";
-/// Its older spelling, used only where the first gives no rule, as in setec.
+/// The capability's older name. As in setec, it is used only if the first has no rules.
 const CAPABILITY_OLDER: &str = "https://tailscale.com/cap/secrets";
-/// How long the daemon may take for an answer.
+/// The timeout of one request to the daemon.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long its addresses are believed.
+/// How long the daemon's status is cached.
 const STATUS_LIFETIME: Duration = Duration::from_secs(10);
-/// Rules that cannot be used are told so often: they come with each connection.
+/// The minimum interval between warnings about invalid rules, which recur with every connection.
 const TELL_EVERY: Duration = Duration::from_secs(60);
-/// The most bytes of an answer: a status lists every peer.
+/// The maximum size of a response. A status can list every peer.
 const ANSWER_LIMIT_BYTES: usize = 16 << 20;
 
 #[derive(Clone, Deserialize)]
@@ -83,7 +81,7 @@ struct WhoIsUser {
 }
 
 impl Tailscale {
-    /// The daemon that listens on this socket.
+    /// A client of the daemon that listens on this socket.
     pub fn new(socket: PathBuf) -> Self {
         Self {
             socket,
@@ -92,7 +90,7 @@ impl Tailscale {
         }
     }
 
-    /// Who is at the other end of a connection. Both addresses are canonical (IPv4 plainly).
+    /// Authenticates a connection's peer. Neither address may be IPv4-mapped.
     pub(super) async fn identify(
         &self,
         local: SocketAddr,
@@ -119,7 +117,7 @@ impl Tailscale {
         Ok(identity)
     }
 
-    /// Who is behind a connection that a daemon without a network device passes on.
+    /// Looks up the caller of a connection that the daemon forwards with userspace networking.
     async fn who_is_proxied(&self, local: SocketAddr, remote: SocketAddr) -> Result<WhoIs, Unidentified> {
         let (SocketAddr::V4(local), SocketAddr::V4(remote)) = (local, remote) else {
             return Err(Unidentified::NotOnTailnet);
@@ -129,8 +127,8 @@ impl Tailscale {
         }
         let route = format!("/localapi/v0/whois?proto=tcp&addr={remote}");
         let (who, daemons_user) = self.ask(&route).await?;
-        // The daemon says who has the port, and another connection may have the same one. So it is looked at after
-        // the answer, while the daemon still has its own.
+        // The daemon reports who has the port, but another connection may share it. Check the sockets after
+        // the response, while the daemon's own is still open.
         let is_proxied =
             tokio::task::spawn_blocking(move || proxied::is_sole_socket(local, remote, daemons_user));
         if is_proxied.await.unwrap_or(false) {
@@ -168,7 +166,7 @@ impl Tailscale {
         status
     }
 
-    /// What the daemon answers, and the user that it runs as.
+    /// The daemon's response to a route, and the UID that it runs as.
     async fn ask<T: DeserializeOwned>(&self, route: &str) -> Result<(T, u32), Unidentified> {
         let answer = timeout(ANSWER_TIMEOUT, self.exchange(route)).await;
         let (status, body, user) = answer.map_err(|_| self.gone("it does not answer"))??;
@@ -208,7 +206,7 @@ impl Tailscale {
         tokio::select! {
             biased;
             answer = &mut exchange => answer,
-            // The connection may end with the answer already read from it.
+            // The connection may close after the response has already been read from it.
             _ = connection => exchange.await,
         }
     }
@@ -221,12 +219,12 @@ impl Tailscale {
     }
 }
 
-/// Who that is, and which rules of the capability were left out.
+/// Converts a whois response to an identity. Also returns the capability's invalid rules, which are skipped.
 pub(super) fn identity(who: WhoIs) -> Result<(Identity, Vec<UnusableRule>), Unidentified> {
     let unusable = |reason: &str| Unidentified::UnusableAnswer(reason.to_owned());
     let node = who.node.ok_or_else(|| unusable("no node"))?;
     let name = match node.tags.filter(|tags| !tags.is_empty()) {
-        // A tagged node is nobody's; whoever registered it has no part in its rights.
+        // A tagged node has no owner, so the user who registered it is irrelevant.
         Some(mut tags) => {
             tags.sort();
             tags.dedup();
@@ -270,7 +268,7 @@ mod tests {
         task::JoinHandle,
     };
 
-    /// A daemon with given answers, which notes what it was asked.
+    /// A mock daemon with fixed responses, which records its requests.
     struct FakeDaemon {
         folder: TempDir,
         asked: Arc<BlockingMutex<Vec<String>>>,
@@ -397,7 +395,7 @@ mod tests {
         assert_eq!(daemon.asked(), ["/localapi/v0/status?peers=false"]);
     }
 
-    /// A daemon that passes callers on by loopback, and both ends of such a connection: its process is this one.
+    /// This process plays the forwarding daemon, and so owns both ends of the loopback connection.
     #[tokio::test]
     async fn without_a_network_device_callers_are_known_by_the_daemons_own_ports() {
         let status = json!({"BackendState": "Running", "TUN": false, "TailscaleIPs": ["100.64.0.1"]});
@@ -413,12 +411,12 @@ mod tests {
             Some(&format!("/localapi/v0/whois?proto=tcp&addr={remote}"))
         );
 
-        // Whoever had the port before is not who has it now.
+        // After the daemon's socket is closed, the port no longer identifies the caller.
         drop(passed_on);
         let refused = daemon.client().identify(local, remote).await;
         assert!(matches!(refused, Err(Unidentified::UserspaceNetworking)));
 
-        // From another network nobody is asked about.
+        // A connection from another network causes no whois request.
         let asked = daemon.asked().len();
         let refused = daemon.client().identify(super::tests::local(), remote).await;
         assert!(matches!(refused, Err(Unidentified::NotOnTailnet)));
@@ -542,7 +540,7 @@ mod tests {
             .filter(|refused| matches!(refused, Err(Unidentified::TooManyWaiting)));
         assert_eq!(too_many.count(), super::super::WAITING_FOR_TAILSCALE);
         assert!(refused.iter().all(Result::is_err));
-        // One after the other they would have asked once each.
+        // Without the shared failure, each caller would have sent its own request.
         let asked = asked.load(std::sync::atomic::Ordering::SeqCst);
         assert!((1..10).contains(&asked), "{asked}");
     }

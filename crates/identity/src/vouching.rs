@@ -1,5 +1,5 @@
-//! Who vouches for a certificate beside the clients' CA: roles by which somebody logs in. What only a role speaks for names
-//! nobody, and is good for that login alone.
+//! Verifies client certificates against the roles of the cert auth method. A certificate that only a role
+//! trusts names no principal, and can be used only to log in.
 
 use conclave_raft::transport::certificates::Fingerprint;
 use rustls::{
@@ -14,26 +14,28 @@ use x509_parser::{
     time::ASN1Time,
 };
 
-/// Knows whom roles speak for. What it says is for a handshake alone: each login is judged by its role.
+/// The handshake's view of all roles. Each login is checked again, against its own role.
 pub trait KnowsRoles: Send + Sync {
-    /// Whether one may speak for whoever shows this chain, by all that was committed before this was asked. `None`: nobody can
-    /// tell now. It may keep the thread that asks for a while, but never all of them.
+    /// Whether any role may trust this chain, according to everything committed before this call. `None` if
+    /// that cannot be determined now. It may block the calling thread briefly, but never all of the runtime's
+    /// threads.
     fn speak_for(&self, chain: &[CertificateDer<'_>]) -> Option<bool>;
 }
 
-/// The most certificates that whoever logs in by one can show, that one included.
+/// The maximum length of a login's certificate chain, including the leaf.
 pub const CHAIN_MAX: usize = 8;
 
-/// The certificates that a role names: authorities, and single ones that speak for themselves alone.
+/// The certificates that a role trusts: CAs, and individual certificates that are trusted only for
+/// themselves.
 pub struct Vouchers {
-    /// `None`: there are none.
+    /// `None` if the role trusts no CA.
     authorities: Option<Arc<dyn ClientCertVerifier>>,
     roots: Arc<RootCertStore>,
     single: BTreeSet<Fingerprint>,
 }
 
 impl Vouchers {
-    /// Those of these certificates. One that cannot be used speaks for nobody.
+    /// Trusts these certificates. An unusable one is ignored.
     pub fn new<'a, 'b: 'a>(certificates: impl IntoIterator<Item = &'a CertificateDer<'b>>) -> Self {
         let (mut authorities, mut single) = (RootCertStore::empty(), BTreeSet::new());
         for certificate in certificates {
@@ -51,10 +53,10 @@ impl Vouchers {
         }
     }
 
-    /// Whether they speak for whoever shows this chain.
+    /// Verifies a chain against the trusted certificates.
     ///
     /// # Errors
-    /// Why they do not.
+    /// Why the chain is not trusted.
     pub fn speak_for(&self, chain: &[CertificateDer<'_>], now: UnixTime) -> Result<(), Error> {
         let unknown = || Error::from(CertificateError::UnknownIssuer);
         let (own, others) = chain.split_first().ok_or_else(unknown)?;
@@ -115,7 +117,7 @@ impl ExtendedKeyUsageValidator for ClientOrAnyUsage {
     }
 }
 
-/// Whether others can be signed by a certificate's key. The key of any other one must not make its holder an authority.
+/// Whether a certificate is a CA's. Any other certificate must not become a trust anchor.
 pub fn is_authority(certificate: &[u8]) -> bool {
     let parsed = X509Certificate::from_der(certificate);
     parsed.is_ok_and(|(_, certificate)| {
@@ -124,7 +126,8 @@ pub fn is_authority(certificate: &[u8]) -> bool {
     })
 }
 
-/// Whether a certificate is in force now, and for clients: what is looked at in each that somebody shows.
+/// Checks what every presented certificate must satisfy: it is within its validity period and allows client
+/// authentication.
 pub fn check_use(certificate: &[u8], now: UnixTime) -> Result<(), CertificateError> {
     let malformed = |_| CertificateError::BadEncoding;
     let (_, certificate) =
@@ -213,7 +216,7 @@ mod tests {
         assert!(speak(&[single.der()], &[single.der()]));
         assert!(!speak(&[single.der()], &[&below]));
         assert!(!speak(&[single.der()], &[&below, single.der()]));
-        // As `openssl req -x509` makes them.
+        // `openssl req -x509` creates certificates like this one.
         assert!(speak(&[self_signed.der()], &[self_signed.der()]));
     }
 

@@ -1,5 +1,5 @@
-//! By what a JWT may be signed: by a private key, whose public one cannot sign. That leaves out `none`, and every HMAC, for
-//! which a public key would be the whole secret.
+//! The accepted JWT signature algorithms. All are asymmetric. `none` is excluded, and so is HMAC, for which a
+//! public key could be abused as the secret.
 
 use serde::{Deserialize, Serialize};
 use std::{fmt, str::FromStr};
@@ -37,13 +37,13 @@ pub enum Algorithm {
     EdDsa,
 }
 
-/// There is no such algorithm here.
+/// The algorithm is not supported.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("it is none of RS256, RS384, RS512, PS256, PS384, PS512, ES256, ES384 and EdDSA")]
 pub struct UnknownAlgorithm;
 
 impl Algorithm {
-    /// All of them.
+    /// All supported algorithms.
     pub const ALL: [Self; 9] = [
         Self::Rs256,
         Self::Rs384,
@@ -56,7 +56,7 @@ impl Algorithm {
         Self::EdDsa,
     ];
 
-    /// Its name in a JWT's header.
+    /// The `alg` value in a JWT's header.
     pub fn name(self) -> &'static str {
         match self {
             Self::Rs256 => "RS256",

@@ -1,9 +1,9 @@
-//! Questions to providers: to addresses that an administrator named, or that a provider named whom an administrator
-//! trusts. They may be private ones, for there most providers are.
+//! HTTP requests to identity providers. Their URLs come from an administrator, or from a provider that an
+//! administrator trusts. Private addresses are allowed, because most providers have one.
 //!
-//! What could hurt others is bounded: how long a question takes, how many wait for one provider at once, how long an
-//! answer is. Nobody is sent elsewhere by a redirect, and nothing of an answer stands in a message: who may configure a
-//! provider does not read by it what lies at other addresses.
+//! The duration of a request, the concurrent requests per provider and the size of a response are limited.
+//! Redirects are not followed and errors never quote a response, so a user who may configure a provider
+//! cannot use that to read other servers.
 
 use conclave_files::{Fault as PemFault, pem};
 use conclave_outbound::{self as outbound, ServerTrust, is_loopback};
@@ -15,28 +15,28 @@ use std::{fmt, sync::Arc};
 use tokio::{sync::Semaphore, time::Instant};
 use zeroize::Zeroizing;
 
-/// Where a provider is asked, and whose certificates it may show.
+/// A provider's URL and the CAs that its certificate must chain to.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Site {
     url: Url,
-    /// In PEM. `None`: the authorities that this system trusts.
+    /// The CA bundle in PEM. `None` for the system's trust store.
     authority: Option<Arc<str>>,
     /// Part of the key under which the provider's keys are cached.
     revision: u64,
 }
 
-/// Why a text is no site.
+/// Why a URL or CA bundle is invalid.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum SiteError {
-    /// It is no address.
+    /// The URL is not a valid HTTP or HTTPS URL.
     #[error("it must be an address that begins with https:// or http://")]
     Address,
-    /// The authority cannot be read.
+    /// The CA bundle cannot be parsed.
     #[error("could not parse CA PEM value successfully")]
     Authority,
 }
 
-/// A provider did not answer as it should. The message names it, and nothing that it said.
+/// A request to a provider failed. The message names the host and never quotes the response.
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("{host} {fault}")]
 pub struct ProviderError {
@@ -51,19 +51,19 @@ pub(super) enum Fault {
     Busy,
     Status(StatusCode),
     TooLong,
-    /// It says something else than it should.
+    /// The response has unexpected content.
     Unusable(&'static str),
 }
 
-/// An answer, whatever its status.
+/// A provider's response, with any status.
 pub struct Answered {
-    /// Its status.
+    /// The HTTP status.
     pub status: StatusCode,
-    /// Its body.
+    /// The response body.
     pub body: Zeroizing<Vec<u8>>,
 }
 
-/// The connections to providers.
+/// A cache of HTTP clients, one per provider.
 pub struct Calls(BoundedCache<Line, Arc<Provider>>);
 
 impl Default for Calls {
@@ -72,7 +72,7 @@ impl Default for Calls {
     }
 }
 
-/// What connections are shared by.
+/// The cache key: requests with the same origin and CA bundle share a client.
 #[derive(Clone, PartialEq, Eq, Hash)]
 struct Line {
     origin: String,
@@ -85,8 +85,7 @@ struct Provider {
 }
 
 impl Site {
-    /// An address, and the authority in PEM that its certificate has to be from; if that is empty, one that this system
-    /// trusts.
+    /// Parses a URL and a CA bundle in PEM. An empty bundle means the system's trust store.
     pub fn new(address: &str, authority: &str) -> Result<Self, SiteError> {
         let url = Url::parse(address.trim()).map_err(|_| SiteError::Address)?;
         if !matches!(url.scheme(), "https" | "http") || !url.has_host() {
@@ -116,35 +115,35 @@ impl Site {
         Self { revision, ..self }
     }
 
-    /// Another address with the same authority, as a provider names it: one that is asked by TLS does not send anybody
-    /// where there is none.
+    /// A URL that the provider named, with the same CA bundle. `None` if it is invalid or downgrades HTTPS to
+    /// HTTP.
     pub fn elsewhere(&self, address: &str) -> Option<Self> {
         let url = Url::parse(address).ok()?;
         let is_safe = url.scheme() == "https" || (url.scheme() == "http" && !self.is_encrypted());
         (is_safe && url.has_host()).then(|| Self { url, ..self.clone() })
     }
 
-    /// A path below it.
+    /// This URL with `path` appended.
     pub fn below(&self, path: &str) -> Self {
         let mut url = self.url.clone();
         url.set_path(&format!("{}/{path}", self.url.path().trim_end_matches('/')));
         Self { url, ..self.clone() }
     }
 
-    /// Its address, with these besides in its query.
+    /// This URL with additional query parameters.
     pub(super) fn with_query(&self, said: &[(&str, &str)]) -> String {
         let mut url = self.url.clone();
         url.query_pairs_mut().extend_pairs(said);
         url.into()
     }
 
-    /// Whether it is asked by TLS.
+    /// Whether the URL uses HTTPS.
     pub fn is_encrypted(&self) -> bool {
         self.url.scheme() == "https"
     }
 
-    /// Whether others may be on the way there, and read and answer what is asked: it is neither asked by TLS nor on this
-    /// machine.
+    /// Whether an attacker on the network could read or forge responses: the URL is neither HTTPS nor
+    /// loopback.
     pub fn is_open_to_others(&self) -> bool {
         !self.is_encrypted() && !is_loopback(&self.url)
     }
@@ -157,7 +156,7 @@ impl Site {
         self.error(Fault::Unusable(why))
     }
 
-    /// Where it is, without a path.
+    /// The host and port.
     pub fn host(&self) -> String {
         let host = self.url.host_str().unwrap_or_default();
         match self.url.port() {
@@ -194,7 +193,7 @@ impl fmt::Display for Fault {
 }
 
 impl Answered {
-    /// Its body, if the question was answered.
+    /// The body, or an error unless the status is 2xx.
     pub fn succeeded(self, site: &Site) -> Result<Zeroizing<Vec<u8>>, ProviderError> {
         if self.status.is_success() {
             Ok(self.body)
@@ -203,16 +202,17 @@ impl Answered {
         }
     }
 
-    /// What its body says in JSON, if the question was answered.
+    /// The body parsed as JSON, or an error unless the status is 2xx.
     pub fn read<T: DeserializeOwned>(self, site: &Site) -> Result<T, ProviderError> {
         let body = self.succeeded(site)?;
         serde_json::from_slice(&body).map_err(|_| site.unusable("it is not what the protocol demands"))
     }
 }
 
-/// Questions to one provider at once. Each keeps a request waiting: an eighth of all that a node works on.
+/// The maximum number of concurrent requests to one provider. Each blocks an API request, so this is an
+/// eighth of a node's concurrency limit.
 const WAITING_MAX: usize = 128;
-/// The longest answer. Large sets of keys have some 100 KiB.
+/// The maximum size of a response. A large key set has about 100 KiB.
 const ANSWER_BYTES_MAX: usize = 1 << 20;
 /// An estimate for one client with its connections and CA certificates, and the limit for all of them.
 const CLIENT_BYTES: usize = 256 << 10;
@@ -221,12 +221,12 @@ const CLIENTS_BYTES_MAX: usize = 64 << 20;
 const ACCEPTED_TYPES: &str = "application/json, application/jwk-set+json, */*;q=0.1";
 
 impl Calls {
-    /// Reads what lies there.
+    /// Sends a GET request.
     pub async fn get(&self, site: &Site, deadline: Instant) -> Result<Answered, ProviderError> {
         self.ask(site, Method::GET, |request| request, deadline).await
     }
 
-    /// Asks. `with` adds what there is to say beside the address.
+    /// Sends a request. `with` adds headers and a body.
     pub async fn ask(
         &self,
         site: &Site,

@@ -1,20 +1,20 @@
-//! What a JWT says.
+//! The claims of a JWT, and the matching of their values.
 
 use conclave_types::name::matches_glob;
 use serde_json::{Map, Number, Value};
 
-/// The claims of a JWT: an object.
+/// The claims of a JWT. Always a JSON object.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Claims(Value);
 
 impl Claims {
-    /// `None`: it is no object.
+    /// `None` if the value is not an object.
     pub fn new(claims: Value) -> Option<Self> {
         claims.is_object().then_some(Self(claims))
     }
 
-    /// A claim by its name, or by its place in others where that begins with a slash
-    /// ([RFC 6901](https://www.rfc-editor.org/rfc/rfc6901)). `null` is none.
+    /// A claim by name or, if `place` starts with a slash, by JSON pointer ([RFC
+    /// 6901](https://www.rfc-editor.org/rfc/rfc6901)). `null` counts as absent.
     pub fn get(&self, place: &str) -> Option<&Value> {
         if place.starts_with('/') {
             self.0.pointer(place).filter(|value| !value.is_null())
@@ -23,17 +23,17 @@ impl Claims {
         }
     }
 
-    /// A claim by its name alone.
+    /// A top-level claim by name.
     pub fn named(&self, name: &str) -> Option<&Value> {
         self.0.get(name).filter(|value| !value.is_null())
     }
 
-    /// A claim that is a text.
+    /// A string claim.
     pub fn text(&self, name: &str) -> Option<&str> {
         self.named(name).and_then(Value::as_str)
     }
 
-    /// For whom it was made out. `None`: that is neither a text nor a list of texts.
+    /// The `aud` claim. `None` if it is neither a string nor a list of strings.
     pub fn audiences(&self) -> Option<Vec<&str>> {
         match self.named("aud") {
             None => Some(Vec::new()),
@@ -41,27 +41,27 @@ impl Claims {
         }
     }
 
-    /// Adds claims from elsewhere; what is there already is replaced.
+    /// Merges in other claims, which replace those of the same name.
     pub fn extend(&mut self, more: Self) {
         if let (Value::Object(claims), Value::Object(more)) = (&mut self.0, more.0) {
             claims.extend(more);
         }
     }
 
-    /// Without this claim.
+    /// Removes a claim.
     pub fn remove(&mut self, name: &str) {
         if let Value::Object(claims) = &mut self.0 {
             claims.remove(name);
         }
     }
 
-    /// All of them.
+    /// All claims.
     pub fn all(&self) -> &Map<String, Value> {
         self.0.as_object().expect("claims are an object")
     }
 }
 
-/// The values of a list, or the one that stands in its place.
+/// The elements of a list, or else the value itself as a one-element slice.
 pub fn each(value: &Value) -> &[Value] {
     match value {
         Value::Array(values) => values,
@@ -69,17 +69,17 @@ pub fn each(value: &Value) -> &[Value] {
     }
 }
 
-/// How a claim's values are compared with those that are wanted.
+/// How a claim's values are compared with the expected ones.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Comparison {
-    /// They are the same.
+    /// By equality.
     Same,
-    /// Texts, in which a star of the wanted one stands for any characters.
+    /// As strings, where `*` in the expected value matches any characters.
     Glob,
 }
 
 impl Comparison {
-    /// Whether one of a claim's values is one of those that are wanted.
+    /// Whether any of the claim's values matches any expected value.
     pub fn finds(self, wanted: &Value, claimed: &Value) -> bool {
         let is_one = |claimed: &Value| each(wanted).iter().any(|wanted| self.holds(wanted, claimed));
         each(claimed).iter().any(is_one)
@@ -89,7 +89,7 @@ impl Comparison {
         match (self, wanted, claimed) {
             (Self::Glob, Value::String(glob), Value::String(text)) => matches_glob(glob, text),
             (Self::Glob, ..) => false,
-            // However each of them is written.
+            // Numbers are compared by value, so 1 equals 1.0.
             (Self::Same, Value::Number(wanted), Value::Number(claimed)) => is_same(wanted, claimed),
             (Self::Same, Value::String(_) | Value::Bool(_), _) => wanted == claimed,
             (Self::Same, ..) => false,
@@ -161,7 +161,7 @@ mod tests {
         }
     }
 
-    /// Slow, and plainly right.
+    /// A slow but obviously correct reference implementation.
     fn matches_slowly(glob: &[u8], text: &[u8]) -> bool {
         match glob.split_first() {
             None => text.is_empty(),

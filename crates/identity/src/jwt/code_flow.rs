@@ -1,6 +1,6 @@
-//! Logins at an issuer of OpenID Connect, who sends people back with a code, or has devices ask until somebody has agreed
-//! elsewhere ([OpenID Connect](https://openid.net/specs/openid-connect-core-1_0.html), [PKCE](https://www.rfc-editor.org/rfc/rfc7636),
-//! [devices](https://www.rfc-editor.org/rfc/rfc8628)).
+//! The client side of [OpenID Connect](https://openid.net/specs/openid-connect-core-1_0.html) logins: the
+//! authorization code flow with [PKCE](https://www.rfc-editor.org/rfc/rfc7636), and the [device
+//! flow](https://www.rfc-editor.org/rfc/rfc8628).
 
 use super::{
     Algorithm, Answered, Claims, ClaimsError, Endpoints, Expected, Jwt, Keys, ProviderError, Providers,
@@ -19,77 +19,77 @@ use zeroize::{Zeroize, ZeroizeOnDrop, Zeroizing};
 
 const LOG_TARGET: &str = "conclave::identity::jwt::code_flow";
 
-/// As which client an issuer knows us.
+/// Conclave's registration as a client of an issuer.
 #[derive(Clone, Copy)]
 pub struct Client<'a> {
     /// The issuer.
     pub at: &'a Published,
-    /// Our name there.
+    /// The client ID.
     pub id: &'a str,
-    /// What proves that it is ours.
+    /// The client secret.
     pub secret: &'a str,
-    /// By what the issuer may sign.
+    /// The accepted signature algorithms.
     pub algorithms: &'a [Algorithm],
 }
 
-/// A login that was begun, and is known to nobody but us: what comes back has to fit.
+/// The private state of a pending login, which the issuer's response must match.
 #[derive(Clone, Serialize, Deserialize, Zeroize, ZeroizeOnDrop)]
 pub struct Attempt {
     nonce: String,
     verifier: String,
-    /// Where people are sent back to.
+    /// The callback URL.
     redirect_uri: String,
-    /// How long ago they may have proved at the issuer who they are, in seconds; 0: that is all one.
+    /// The maximum time in seconds since the user authenticated at the issuer. 0 means no limit.
     max_age_s: u32,
 }
 
-/// What an issuer gives for a code.
+/// The response of the token endpoint.
 #[derive(Deserialize, Zeroize, ZeroizeOnDrop)]
 pub struct Tokens {
-    /// Who it is, as a JWT.
+    /// The JWT that identifies the user.
     pub id_token: String,
-    /// With which more is told.
+    /// The token for the userinfo endpoint.
     #[serde(default)]
     pub access_token: String,
-    /// With which there are new ones.
+    /// The token for obtaining new tokens.
     #[serde(default)]
     pub refresh_token: String,
 }
 
-/// Where somebody is to agree that a device logs in.
+/// The response of the device authorization endpoint.
 #[derive(Deserialize, Zeroize, ZeroizeOnDrop)]
 pub struct DeviceLogin {
-    /// By which the device asks.
+    /// The code with which the device polls.
     pub device_code: String,
-    /// What is typed in there.
+    /// The code that the user enters.
     #[serde(default)]
     pub user_code: String,
-    /// The address.
+    /// The URL at which the user enters the code.
     #[serde(alias = "verification_url")]
     pub verification_uri: String,
-    /// The address with the code in it.
+    /// The same URL with the code included.
     #[serde(alias = "verification_url_complete")]
     pub verification_uri_complete: Option<String>,
-    /// How long it waits between two questions, in seconds.
+    /// The polling interval in seconds.
     pub interval: Option<u32>,
 }
 
-/// Why nobody is logged in.
+/// Why a login failed.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum FlowError {
-    /// The issuer cannot be asked.
+    /// The request to the issuer failed.
     #[error(transparent)]
     Provider(#[from] ProviderError),
-    /// It says no, in a word of the protocol.
+    /// The issuer returned this OAuth error code.
     #[error("{0}")]
     Refused(&'static str),
-    /// What it says does not count.
+    /// The ID token is invalid.
     #[error("id_token failed verification: {0}")]
     Token(String),
 }
 
 impl Attempt {
-    /// A new one.
+    /// Starts a login with a random nonce and PKCE verifier.
     pub fn new(redirect_uri: String, max_age_s: u32) -> Self {
         let random = || URL_SAFE_NO_PAD.encode(random_bytes::<32>());
         Self {
@@ -102,7 +102,7 @@ impl Attempt {
 }
 
 impl Client<'_> {
-    /// Where somebody logs in. `state` comes back with them.
+    /// The authorization URL that the user must open. The issuer passes `state` to the callback.
     pub async fn login_address(
         &self,
         providers: &Providers,
@@ -149,7 +149,7 @@ impl Client<'_> {
         self.tokens(providers, &said, deadline).await
     }
 
-    /// Begins the login of a device.
+    /// Starts a device flow login.
     pub async fn begin_device(
         &self,
         providers: &Providers,
@@ -164,7 +164,7 @@ impl Client<'_> {
             .await
     }
 
-    /// Asks whether somebody has agreed.
+    /// Polls the token endpoint for the result of a device flow login.
     pub async fn exchange_device(
         &self,
         providers: &Providers,
@@ -178,8 +178,8 @@ impl Client<'_> {
         self.tokens(providers, &said, deadline).await
     }
 
-    /// What an issuer says of somebody who logged in. `attempt`: how that was begun, unless by a device. `audiences`: for one
-    /// of these it has to be.
+    /// Verifies the ID token and returns its claims. `attempt` is `None` for the device flow. If `audiences`
+    /// is not empty, the token must name one of them.
     pub async fn verify(
         &self,
         providers: &Providers,
@@ -228,7 +228,8 @@ impl Client<'_> {
         Ok(claims)
     }
 
-    /// What an issuer says besides of this subject, if it says anything.
+    /// The subject's claims from the userinfo endpoint. `None` if there is no such endpoint or no access
+    /// token.
     pub async fn user_info(
         &self,
         providers: &Providers,
@@ -250,7 +251,7 @@ impl Client<'_> {
         Ok(Some(claims))
     }
 
-    /// Whether it was made out for this client: for it alone, or for it by name among others.
+    /// Whether the token was issued to this client, according to `aud` and `azp`.
     fn is_for_us(&self, claims: &Claims) -> bool {
         let party = claims.named("azp").map(|party| party.as_str() == Some(self.id));
         let audiences = claims.audiences().unwrap_or_default();
@@ -375,7 +376,8 @@ impl Client<'_> {
     }
 }
 
-/// Of one byte, in a form. Whoever has room for that need not move, and leaves no copies behind.
+/// The maximum length of one form-encoded byte. Buffers sized by it never reallocate, so no copy escapes
+/// zeroization.
 const ENCODED_BYTES_MAX: usize = 3;
 
 fn encoded(text: &str) -> Zeroizing<String> {
@@ -384,10 +386,10 @@ fn encoded(text: &str) -> Zeroizing<String> {
     encoded
 }
 
-/// How far clocks may be apart, in seconds.
+/// The tolerated clock skew in seconds.
 const CLOCKS_APART_S: i64 = 60;
 
-/// What an issuer refuses with. Other words of it are not repeated.
+/// The OAuth error codes that are passed on to the caller. No other text of the issuer is.
 const REFUSALS: [&str; 11] = [
     "access_denied",
     "authorization_pending",
@@ -436,7 +438,7 @@ fn may_reject_client(answer: &Answered) -> bool {
     }
 }
 
-/// The one that the protocol demands, and these.
+/// The `scope` parameter: `openid`, which the protocol requires, and these scopes.
 fn asked_scopes(scopes: &[String]) -> String {
     let others = scopes
         .iter()

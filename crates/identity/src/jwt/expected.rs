@@ -1,59 +1,59 @@
-//! What a JWT has to say to count, beside its signature: for whom it is, from whom, and that it counts now.
+//! Validates a JWT's registered claims: issuer, subject, audience and times.
 
 use super::Claims;
 use serde_json::Value;
 
-/// What is expected of a JWT. What is empty is not looked at.
+/// The expected claims of a JWT. Empty fields are not checked.
 #[derive(Clone, Copy, Default)]
 pub struct Expected<'a> {
-    /// Who made it out.
+    /// The expected `iss`.
     pub issuer: &'a str,
-    /// Whom it is about.
+    /// The expected `sub`.
     pub subject: &'a str,
-    /// One of these has to be among those that it is for.
+    /// `aud` must contain one of these.
     pub audiences: &'a [String],
-    /// How far clocks may be apart.
+    /// The tolerances for time claims.
     pub leeways: Leeways,
-    /// Whether one counts that says nothing of times.
+    /// Whether a token without any time claim is accepted.
     pub may_be_timeless: bool,
 }
 
-/// How far clocks may be apart, in seconds. 0 stands for the usual time, and less for none.
+/// Tolerances in seconds. 0 selects the default, and a negative value means none.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
 pub struct Leeways {
-    /// How long it counts after its beginning where it names no end; else 150.
+    /// The lifetime of a token without `exp`, counted from `iat` or `nbf`. The default is 150.
     pub expiration_s: i64,
-    /// How long it counted before its end where it names no beginning; else 150.
+    /// How long before `exp` a token without `iat` and `nbf` becomes valid. The default is 150.
     pub not_before_s: i64,
-    /// For every time that it names; else 60.
+    /// The clock skew allowed for every time claim. The default is 60.
     pub clock_skew_s: i64,
 }
 
-/// Why a JWT does not count.
+/// Why a JWT's claims were rejected.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum ClaimsError {
-    /// Somebody else made it out.
+    /// `iss` does not match.
     #[error("invalid issuer (iss) claim")]
     Issuer,
-    /// It is about somebody else.
+    /// `sub` does not match.
     #[error("invalid subject (sub) claim")]
     Subject,
-    /// It is for somebody else.
+    /// `aud` does not match.
     #[error("invalid audience (aud) claim: audience claim does not match any expected audience")]
     Audience,
-    /// It names no time at all.
+    /// The token has no time claim.
     #[error("no issued at (iat), not before (nbf), or expiration time (exp) claims in token")]
     Timeless,
-    /// A time is no number.
+    /// The named time claim is not a number.
     #[error("invalid {0} claim: it must be a number of seconds")]
     Time(&'static str),
-    /// It is for later.
+    /// The token is not valid yet.
     #[error("invalid not before (nbf) claim: token not yet valid")]
     NotYet,
-    /// Its time is over.
+    /// The token has expired.
     #[error("invalid expiration time (exp) claim: token is expired")]
     Expired,
-    /// Nobody can have made it yet.
+    /// `iat` is in the future.
     #[error("invalid issued at (iat) claim: token issued in the future")]
     FromTheFuture,
     /// The token has no `exp` claim, and needs one.
@@ -69,7 +69,7 @@ impl Claims {
 }
 
 impl Expected<'_> {
-    /// Compares, at this time in seconds since 1970.
+    /// Validates the claims at the Unix time `now_s`.
     pub fn check(&self, claims: &Claims, now_s: i64) -> Result<(), ClaimsError> {
         let says = |name: &str, expected: &str| expected.is_empty() || claims.text(name) == Some(expected);
         if !says("iss", self.issuer) {
@@ -120,7 +120,7 @@ impl Expected<'_> {
     }
 }
 
-/// A time in whole seconds. 0 is none.
+/// A time claim in whole seconds. 0 counts as absent.
 fn time(claims: &Claims, name: &'static str) -> Result<Option<i64>, ClaimsError> {
     let Some(said) = claims.named(name) else {
         return Ok(None);
@@ -197,10 +197,10 @@ mod tests {
                 json!({"iat": NOW_S + 61, "nbf": NOW_S, "exp": NOW_S + 90}),
                 Err(ClaimsError::FromTheFuture),
             ),
-            // Without an end it counts for a while after its beginning.
+            // Without `exp`, a token is valid for a while after it was issued.
             (none, json!({"iat": NOW_S - 210}), Ok(())),
             (none, json!({"iat": NOW_S - 211}), Err(ClaimsError::Expired)),
-            // Without a beginning, from a while before its end.
+            // Without `iat` and `nbf`, it is valid from a while before it expires.
             (none, json!({"exp": NOW_S + 210}), Ok(())),
             (none, json!({"exp": NOW_S + 211}), Err(ClaimsError::NotYet)),
             (none, json!({}), Err(ClaimsError::Timeless)),

@@ -1,11 +1,11 @@
-//! Any bytes in place of a JWT, and of the keys that a provider publishes.
+//! Fuzz tests of the parsers for JWTs and published key sets.
 
 use super::{Algorithm, Expected, Jwt, PublicKey, signer::Signer, token::BYTES_MAX};
 use conclave_fuzz::{explore, in_bounded_memory};
 use serde_json::json;
 use std::sync::OnceLock;
 
-/// The same in every run, so that a seed stays a JWT that counts.
+/// A fixed key, so that the seeds are valid JWTs in every run.
 fn signer() -> &'static Signer {
     static SIGNER: OnceLock<Signer> = OnceLock::new();
     SIGNER.get_or_init(|| Signer::rsa("one"))
@@ -29,7 +29,8 @@ fn tokens() {
         };
         let read = in_bounded_memory(input.len(), || {
             let jwt = Jwt::read(text)?;
-            // What it says without a signature is looked at as well, where somebody else is asked about it.
+            // Unverified claims are fuzzed too, because they are read when another service verifies the
+            // token.
             let _ = jwt.unverified().map(|claims| {
                 let _ = Expected::default().check(&claims, 1_700_000_000);
                 let _ = (claims.get("/a/0/b"), claims.audiences());
@@ -38,7 +39,7 @@ fn tokens() {
         });
         assert!(text.len() <= BYTES_MAX);
         match read {
-            // Nobody but the signer makes one that counts.
+            // Only the signer's own tokens may verify.
             Ok(claims) => assert!(claims.all().contains_key("iss") || claims.all().contains_key("exp")),
             Err(error) => assert!(error.to_string().len() < 200),
         }

@@ -1,5 +1,5 @@
-//! Public keys, and whether they signed something. A key decides itself by which algorithms it can have signed: what a
-//! JWT's header says is never taken for the kind of a key.
+//! Public keys and JWT signature verification. A key's type determines which algorithms it accepts; the JWT's
+//! header never does.
 
 use super::Algorithm;
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
@@ -19,19 +19,19 @@ use x509_parser::{
     x509::SubjectPublicKeyInfo,
 };
 
-/// A key that JWTs are checked by.
+/// A public key that verifies JWTs.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct PublicKey {
-    /// How its issuer calls it. `None`: any name is its own.
+    /// The key ID. If `None`, the key matches any `kid`.
     id: Option<String>,
-    /// The only algorithm that it is for, if somebody said so.
+    /// The only algorithm that the key may be used with, if its JWK names one.
     only: Option<Algorithm>,
     material: Material,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 enum Material {
-    /// Both without zeros at the beginning.
+    /// Both without leading zeros.
     Rsa {
         modulus: Vec<u8>,
         exponent: Vec<u8>,
@@ -41,13 +41,13 @@ enum Material {
     Ed25519(Vec<u8>),
 }
 
-/// Why a text is no key.
+/// Why a public key was rejected.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum KeyError {
     /// There is no PEM section of the right kind.
     #[error("data does not contain any valid public keys: it must be a public key or a certificate in PEM")]
     NoPem,
-    /// It is a key of a kind that signs nothing here.
+    /// The key's type or size is not supported.
     #[error("the public key is neither RSA with 2048 to 8192 bits, nor ECDSA on P-256 or P-384, nor Ed25519")]
     Unsupported,
 }
@@ -89,7 +89,7 @@ impl PublicKey {
         Self::from_info(certificate.public_key())
     }
 
-    /// Reads a set of keys as providers publish them. Keys for something else, or of unknown kinds, are left out.
+    /// Parses a JWK set. Keys that are not for signing, or of unknown types, are skipped.
     pub(super) fn all_from_jwks(json: &[u8]) -> Option<Vec<Self>> {
         #[derive(Deserialize)]
         struct Jwks {
@@ -101,7 +101,7 @@ impl PublicKey {
         Some(keys.filter_map(Self::from_jwk).collect())
     }
 
-    /// Whether it can have signed what is said to be signed by this algorithm with a key of this name.
+    /// Whether this key is a candidate for a token with this algorithm and key ID.
     pub(super) fn suits(&self, algorithm: Algorithm, id: Option<&str>) -> bool {
         let is_meant = match (&self.id, id) {
             (Some(own), Some(id)) => own == id,
@@ -110,7 +110,7 @@ impl PublicKey {
         is_meant && self.only.is_none_or(|only| only == algorithm) && self.material.signs_by(algorithm)
     }
 
-    /// Whether it signed this.
+    /// Verifies a signature.
     pub(super) fn signed(&self, algorithm: Algorithm, message: &[u8], signature: &[u8]) -> bool {
         let by = |parameters: &'static dyn VerificationAlgorithm, key: &[u8]| {
             let key = UnparsedPublicKey::new(parameters, key);
@@ -178,7 +178,7 @@ impl PublicKey {
         };
         let only = match key.alg {
             None => None,
-            // For something else than signing, or by what is not known here.
+            // Skip a key whose algorithm is unknown or not for signing.
             Some(algorithm) => Some(algorithm.parse().ok()?),
         };
         Some(Self {
@@ -191,10 +191,10 @@ impl PublicKey {
 
 const PEM_LABELS: [&str; 2] = ["PUBLIC KEY", "CERTIFICATE"];
 
-/// The most keys of a provider that are looked at.
+/// The maximum number of keys read from one JWK set.
 const KEYS_MAX: usize = 256;
 
-/// A key as [RFC 7517](https://www.rfc-editor.org/rfc/rfc7517) writes it.
+/// A JSON Web Key ([RFC 7517](https://www.rfc-editor.org/rfc/rfc7517)).
 #[derive(Deserialize)]
 struct Jwk {
     kty: String,
@@ -209,7 +209,7 @@ struct Jwk {
 }
 
 impl Material {
-    /// `None`: it has fewer bits than are safe, or more than anybody needs.
+    /// `None` if the modulus is shorter than 2048 bits or longer than 8192.
     fn rsa(modulus: &[u8], exponent: &[u8]) -> Option<Self> {
         let stripped = |number: &[u8]| {
             let zeros = number.iter().take_while(|byte| **byte == 0).count();

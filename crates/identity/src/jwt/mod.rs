@@ -1,15 +1,15 @@
-//! JWTs: who somebody is, as a provider says it that an administrator trusts. It knows no API.
+//! JWT verification and OpenID Connect logins, independent of any API.
 //!
-//! | file        | idea                                                             |
-//! |-------------|-------------------------------------------------------------------|
-//! | `algorithm` | by what they may be signed                                        |
-//! | `key`       | public keys, and whether one signed something                     |
-//! | `token`     | one, taken apart                                                  |
-//! | `claims`    | what it says                                                      |
-//! | `expected`  | what it has to say                                                |
-//! | `published` | the keys that providers publish, held and asked for again         |
-//! | `code_flow` | logins at an issuer of OpenID Connect                             |
-//! | `calls`     | questions to providers, within bounds                             |
+//! | module | purpose |
+//! |---|---|
+//! | `algorithm` | the accepted signature algorithms |
+//! | `key` | public keys and signature verification |
+//! | `token` | parsing a JWT |
+//! | `claims` | reading and matching claims |
+//! | `expected` | validating the registered claims |
+//! | `key_cache` | the cache of providers' keys and endpoints |
+//! | `code_flow` | OpenID Connect logins |
+//! | `provider_http` | bounded HTTP requests to providers |
 
 mod algorithm;
 mod calls;

@@ -1,8 +1,8 @@
-//! What providers publish: their keys, and where else they are to be asked. It is held, and asked for again at a bounded
-//! rate, however many logins want that.
+//! A cache of identity providers' signing keys and OpenID Connect endpoints. Refreshes are rate-limited,
+//! however many logins ask for one.
 //!
-//! Whoever presents a JWT whose key is held waits for nobody. A provider that does not answer delays only those whose key
-//! is not known yet, by one question for all of them.
+//! A JWT whose key is cached is verified without waiting. An unresponsive provider delays only the logins
+//! with an unknown key, and they all share one request.
 
 use super::{Algorithm, Calls, Claims, Jwt, JwtError, ProviderError, PublicKey, Site, calls::Fault};
 use conclave_types::cache::BoundedCache;
@@ -20,72 +20,72 @@ use tracing::Instrument;
 
 const LOG_TARGET: &str = "conclave::identity::jwt::published";
 
-/// Whose keys JWTs are checked by.
+/// The keys against which a JWT is verified.
 pub enum Keys {
-    /// These.
+    /// Keys from the configuration.
     Given(Vec<PublicKey>),
-    /// Those that a provider publishes.
+    /// The keys that one provider publishes.
     Published(Published),
-    /// Those that any of several providers publishes.
+    /// The keys of any of several providers.
     AnyPublished(Vec<Published>),
 }
 
 /// Where a provider publishes its keys.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Published {
-    /// A set of keys lies there.
+    /// The URL of a JWK set.
     Jwks(Site),
-    /// There is an issuer of OpenID Connect, whose configuration says where they lie. The text is its name: the address as
-    /// it was given.
+    /// An OpenID Connect issuer, whose discovery document names the JWK set. The string is the expected
+    /// issuer: the URL exactly as configured.
     Issuer(Site, Arc<str>),
 }
 
-/// What a provider published.
+/// A provider's cached keys and endpoints.
 pub struct Held {
     keys: Vec<PublicKey>,
-    /// Of an issuer.
+    /// Only for an OpenID Connect issuer.
     endpoints: Option<Endpoints>,
     read: Instant,
 }
 
-/// Where an issuer of OpenID Connect is asked for what.
+/// The endpoints of an OpenID Connect issuer.
 #[derive(Clone, Debug)]
 pub struct Endpoints {
-    /// Where people log in.
+    /// The authorization endpoint, where users log in.
     pub authorization: Option<Site>,
-    /// Where a code is exchanged.
+    /// The token endpoint, which exchanges a code for tokens.
     pub token: Option<Site>,
-    /// Where more is said of a user.
+    /// The userinfo endpoint.
     pub user_info: Option<Site>,
-    /// Where devices log in.
+    /// The device authorization endpoint.
     pub device_authorization: Option<Site>,
-    /// Whether a client names itself in the body of its requests, and not in their head.
+    /// Whether the issuer supports `client_secret_post` but not `client_secret_basic`.
     pub wants_secret_in_body: bool,
 }
 
-/// Why a JWT does not count now.
+/// Why a JWT could not be verified.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum VerifyError {
-    /// For what it is.
+    /// The token is invalid.
     #[error(transparent)]
     Jwt(#[from] JwtError),
-    /// Nobody can tell.
+    /// The provider's keys could not be fetched.
     #[error(transparent)]
     Provider(#[from] ProviderError),
 }
 
-/// The providers that this node asks.
+/// This node's cache of all providers.
 pub struct Providers {
     calls: Arc<Calls>,
     sources: BoundedCache<Published, Arc<Source>>,
 }
 
-/// One provider's keys.
+/// The cache entry of one provider.
 struct Source {
     at: Published,
     calls: Arc<Calls>,
     held: RwLock<Option<Arc<Held>>>,
-    /// One question at a time: others wait for what it brings.
+    /// Allows one fetch at a time. Other logins wait for its result.
     asking: Turn<Asked>,
     waiting: Semaphore,
     /// Whether the issuer last accepted the client secret in the form. `None` until it has accepted it.
@@ -98,13 +98,14 @@ struct Asked {
     failed: Option<(Instant, ProviderError)>,
 }
 
-/// Between two questions for the same.
+/// The minimum time between two fetches from one provider.
 const PAUSE: Duration = Duration::from_secs(1);
-/// What is older is asked for again by the next login, which goes on with what is held.
+/// Older keys are refreshed in the background by the next login, which still uses them.
 const FRESH: Duration = Duration::from_secs(5 * 60);
-/// What is older counts no more: a key that was withdrawn would else be good for as long as its provider is away.
+/// Older keys are not used. Otherwise a withdrawn key would stay valid for as long as its provider is
+/// unreachable.
 const VALID: Duration = Duration::from_secs(60 * 60);
-/// Logins that wait for one provider's keys at once.
+/// The maximum number of logins that wait for one provider's keys.
 const WAITING_MAX: usize = 64;
 /// An estimate for one provider's parsed keys, and the limit for all of them.
 const KEY_SET_BYTES: usize = 64 << 10;
@@ -123,12 +124,12 @@ impl Default for Providers {
 }
 
 impl Providers {
-    /// For other questions to them.
+    /// The HTTP clients, for other requests to providers.
     pub fn calls(&self) -> &Calls {
         &self.calls
     }
 
-    /// What a JWT says, if it is signed by one of these keys and algorithms.
+    /// Verifies a JWT's signature against these keys and algorithms, and returns its claims.
     pub async fn verify(
         &self,
         jwt: &Jwt<'_>,
@@ -153,7 +154,7 @@ impl Providers {
         let source = self.source(at);
         let held = source.held_or_read(deadline).await?;
         match jwt.verify(&held.keys, algorithms) {
-            // Signed by a key that was published since, perhaps.
+            // The key may have been published after the last fetch.
             Err(JwtError::UnknownKey) => {
                 let later = source.read_after(Some(held.read), deadline).await?;
                 Ok(jwt.verify(&later.keys, algorithms)?)
@@ -196,7 +197,7 @@ impl Providers {
         Err(failure)
     }
 
-    /// Whether a JWT names a key that is held: for any other its provider is asked.
+    /// Whether the JWT's key is cached. If not, verifying it causes a request to the provider.
     pub fn hold_key_of(&self, jwt: &Jwt<'_>, keys: &Keys) -> bool {
         let holds = |at: &Published| {
             self.source(at)
@@ -210,14 +211,14 @@ impl Providers {
         }
     }
 
-    /// Where an issuer is asked for what.
+    /// An issuer's endpoints.
     pub async fn endpoints(&self, at: &Published, deadline: Instant) -> Result<Endpoints, ProviderError> {
         let held = self.source(at).held_or_read(deadline).await?;
         let endpoints = held.endpoints.clone();
         endpoints.ok_or_else(|| at.site().unusable("it is no issuer of OpenID Connect"))
     }
 
-    /// Whether a provider can be asked, and says what it should.
+    /// Checks that a provider is reachable and publishes a valid key set.
     pub async fn check(&self, at: &Published, deadline: Instant) -> Result<(), ProviderError> {
         self.source(at).held_or_read(deadline).await.map(drop)
     }
@@ -289,7 +290,7 @@ impl Source {
         Some(held)
     }
 
-    /// What the provider says later than then: as somebody has just read it, or read now.
+    /// Returns keys that were fetched after `known`, either by a concurrent login or by a new request.
     async fn read_after(
         &self,
         known: Option<Instant>,
@@ -307,7 +308,7 @@ impl Source {
         if let Some(held) = self.held().filter(is_later) {
             return Ok(held);
         }
-        // Those who waited meanwhile do not ask in vain as well.
+        // Logins that waited for a failed fetch share its error instead of repeating it.
         if let Some((failed, error)) = &asked.failed
             && failed.elapsed() < PAUSE
         {
@@ -351,12 +352,12 @@ impl Published {
         }
     }
 
-    /// Whether it is asked by TLS.
+    /// Whether the URL uses HTTPS.
     pub fn is_encrypted(&self) -> bool {
         self.site().is_encrypted()
     }
 
-    /// The name of the issuer; empty where only keys are known.
+    /// The expected issuer. Empty for a plain JWK set.
     pub(super) fn issuer(&self) -> &str {
         match self {
             Self::Jwks(_) => "",
@@ -384,8 +385,8 @@ impl Published {
 }
 
 impl Endpoints {
-    /// Reads an issuer's configuration ([OpenID Connect
-    /// Discovery](https://openid.net/specs/openid-connect-discovery-1_0.html)), and where its keys lie.
+    /// Fetches an issuer's [discovery document](https://openid.net/specs/openid-connect-discovery-1_0.html),
+    /// and returns the URL of its JWK set and its endpoints.
     async fn read(
         calls: &Calls,
         site: &Site,

@@ -1,4 +1,4 @@
-//! Whoever signs JWTs, for tests; `tests/vault` has it too.
+//! A JWT signer for tests. The black-box tests include this file too.
 
 use base64::{
     Engine,
@@ -11,7 +11,7 @@ use ring::{
 };
 use serde_json::{Value, json};
 
-/// A key with a name.
+/// A private key with a key ID.
 pub struct Signer {
     id: String,
     key: Key,
@@ -23,7 +23,7 @@ enum Key {
 }
 
 impl Signer {
-    /// Signs by ES256, with a new key.
+    /// An ES256 signer with a new key.
     pub fn new(id: &str) -> Self {
         let algorithm = &ECDSA_P256_SHA256_FIXED_SIGNING;
         let random = SystemRandom::new();
@@ -35,7 +35,7 @@ impl Signer {
         }
     }
 
-    /// Signs by RS256, with the key that RFC 7515 prints in A.2.
+    /// An RS256 signer with the example key of RFC 7515, appendix A.2.
     pub fn rsa(id: &str) -> Self {
         let number = |text: &str| URL_SAFE_NO_PAD.decode(text).expect("base64");
         let [n, d, p, q, dp, dq, q_inverse] = RFC_7515_A_2.map(number);
@@ -54,7 +54,7 @@ impl Signer {
         }
     }
 
-    /// A JWT that says this.
+    /// Signs a JWT with these claims.
     pub fn sign(&self, claims: &Value) -> String {
         let algorithm = match &self.key {
             Key::Ec(_) => "ES256",
@@ -66,7 +66,7 @@ impl Signer {
         )
     }
 
-    /// The same with another header, which may lie.
+    /// Signs a JWT with an arbitrary header, which need not match the key.
     pub fn sign_with(&self, header: &Value, claims: &str) -> String {
         let signed = format!(
             "{}.{}",
@@ -89,7 +89,7 @@ impl Signer {
         format!("{signed}.{}", URL_SAFE_NO_PAD.encode(signature))
     }
 
-    /// Its public key, as a provider publishes it.
+    /// The public key as a JWK.
     pub fn jwk(&self) -> Value {
         match &self.key {
             Key::Ec(key) => {
@@ -103,9 +103,9 @@ impl Signer {
         }
     }
 
-    /// Its public key in PEM.
+    /// The public key in PEM.
     pub fn pem(&self) -> String {
-        // In DER, of which kind the key is that follows.
+        // The DER prefix of a SubjectPublicKeyInfo for this type of key.
         let (kind, key) = match &self.key {
             Key::Ec(key) => ("MFkwEwYHKoZIzj0CAQYIKoZIzj0DAQcDQgA=", key.public_key().as_ref()),
             Key::Rsa(key) => ("MIIBIjANBgkqhkiG9w0BAQEFAAOCAQ8A", key.public_key().as_ref()),

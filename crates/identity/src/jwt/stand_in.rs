@@ -1,4 +1,5 @@
-//! A provider on loopback that answers what a test tells it to; `tests/vault` has it too.
+//! A mock identity provider on loopback, whose responses a test defines. The black-box tests include this
+//! file too.
 
 use http_body_util::{BodyExt, Full};
 use hyper::{HeaderMap, Request, Response, body::Bytes, server::conn::http1, service::service_fn};
@@ -20,27 +21,27 @@ use tokio::{
 };
 use tokio_rustls::{TlsAcceptor, rustls::ServerConfig};
 
-/// It ends when it is dropped.
+/// The mock server. It stops when it is dropped.
 pub struct StandIn {
-    /// Its address, without a slash at the end.
+    /// The server's URL, without a trailing slash.
     pub url: String,
-    /// The authority of its certificate, in PEM; empty without TLS.
+    /// The CA certificate in PEM. Empty without TLS.
     pub authority: String,
     asked: Arc<AtomicUsize>,
     listening: JoinHandle<()>,
 }
 
-/// What it is asked.
+/// A request that the server received.
 pub struct Question {
     pub method: String,
-    /// With the query.
+    /// The path and query.
     pub path: String,
     pub authorization: String,
     pub headers: HeaderMap,
     pub body: String,
 }
 
-/// What it answers.
+/// The response to send.
 pub struct Reply {
     pub status: u16,
     pub location: Option<String>,
@@ -48,12 +49,12 @@ pub struct Reply {
 }
 
 impl Reply {
-    /// It is well.
+    /// A 200 response.
     pub fn of(body: impl ToString) -> Self {
         Self::with(200, body)
     }
 
-    /// With this status.
+    /// A response with this status.
     pub fn with(status: u16, body: impl ToString) -> Self {
         Self {
             status,
@@ -64,7 +65,7 @@ impl Reply {
 }
 
 impl StandIn {
-    /// One without TLS.
+    /// Starts a server without TLS.
     pub async fn start<A, F>(answer: A) -> Self
     where
         A: Fn(Question) -> F + Clone + Send + Sync + 'static,
@@ -73,7 +74,7 @@ impl StandIn {
         Self::listen(None, answer).await
     }
 
-    /// One with a certificate of its own.
+    /// Starts a server with a self-signed certificate.
     pub async fn start_with_tls<A, F>(answer: A) -> Self
     where
         A: Fn(Question) -> F + Clone + Send + Sync + 'static,
@@ -84,7 +85,7 @@ impl StandIn {
         Self::start_with_certificate(&own.cert, &own.signing_key, answer).await
     }
 
-    /// One that presents this certificate.
+    /// Starts a server that presents this certificate.
     pub async fn start_with_certificate<A, F>(
         certificate: &rcgen::Certificate,
         key: &rcgen::KeyPair,
@@ -109,7 +110,7 @@ impl StandIn {
         .await
     }
 
-    /// How often it was asked.
+    /// The number of requests received.
     pub fn asked(&self) -> usize {
         self.asked.load(Ordering::SeqCst)
     }
@@ -126,7 +127,7 @@ impl StandIn {
         let asked = Arc::new(AtomicUsize::new(0));
         let counted = asked.clone();
         let listening = tokio::spawn(async move {
-            // They end with it.
+            // Dropping the set aborts the connections together with the listener.
             let mut connections = JoinSet::new();
             while let Ok((stream, _)) = listener.accept().await {
                 let (acceptor, answer, asked) = (acceptor.clone(), answer.clone(), counted.clone());

@@ -1,4 +1,4 @@
-//! JWTs against keys that were given, and against providers on loopback that behave in every way.
+//! Tests of JWT verification, with configured keys and with mock providers that work or misbehave.
 
 use super::{
     signer::Signer,
@@ -13,7 +13,7 @@ use std::{
 };
 use tokio::time::Instant;
 
-/// Of RFC 7515, A.2 and A.3, and of RFC 8037, A.4: payloads, signed by other programs than this one.
+/// Example keys and tokens from the RFCs, which other implementations signed.
 const SIGNED_ELSEWHERE: [(&str, &str); 2] = [
     (
         r#"{"kty":"RSA","n":"ofgWCuLjybRlzo0tZWJjNiuSfb4p4fAkd_wWJcyQoTbji9k0l8W26mPddxHmfHQp-Vaw-4qPCJrcS2mJPMEzP1Pt0Bm4d4QlL-yRT-SFd2lZS-pCgNMsD1W_YpRPEwOWvG6b32690r2jZ47soMZo9wGzjb_7OMg0LOL-bSf63kpaSHSXndS5z5rexMdbBYUsLA9e-KXBdQOS-UTo7WTBEMa2R2CapHg665xsmtdVMTBQY4uDZlxvb3qCo5ZwKh9kG4LT6_I5IhlJH7aGhyxXFvUK-DWNmoudF8NAco9_h9iaGNj8q2ethFkMLs91kzk2PAcDTW9gb54h4FRWyuXpoQ","e":"AQAB"}"#,
@@ -54,7 +54,7 @@ fn nothing_counts_but_what_a_known_key_signed() {
         let refused = |jwt: &str| verified(jwt, &keys).unwrap_err();
         let text = claims.to_string();
         let header = |header: Value| refused(&signer.sign_with(&header, &text));
-        // However it is signed, it is not by something that anybody could do.
+        // `none`, HMAC and unsupported algorithms are rejected, whatever the signature.
         for algorithm in ["none", "None", "", "HS256", "HS512", "ES512", "RSA-OAEP"] {
             assert_eq!(
                 header(json!({"alg": algorithm})),
@@ -77,7 +77,7 @@ fn nothing_counts_but_what_a_known_key_signed() {
         ] {
             assert_eq!(refused(malformed), JwtError::Malformed, "{malformed}");
         }
-        // Something else under its signature, and none at all.
+        // A different payload under the same signature, and an empty signature.
         let other = signer.sign(&json!({"sub": "bob"}));
         let (signed, _) = other.rsplit_once('.').unwrap();
         let (_, signature) = jwt.rsplit_once('.').unwrap();
@@ -89,7 +89,7 @@ fn nothing_counts_but_what_a_known_key_signed() {
         }
         let list = signer.sign_with(&json!({"alg": algorithm_of(&jwt)}), "[1]");
         assert_eq!(refused(&list), JwtError::Claims);
-        // Only where this algorithm is wanted.
+        // The algorithm must be among the allowed ones.
         let jwt = Jwt::read(&jwt).unwrap();
         assert_eq!(
             jwt.verify(&keys, &[Algorithm::EdDsa]).unwrap_err(),
@@ -166,7 +166,7 @@ async fn published_keys_are_held_and_asked_for_again_at_a_bounded_rate() {
     assert!(futures::future::join_all(all).await.iter().all(Result::is_ok));
     assert_eq!(provider.asked(), 1);
 
-    // A key that comes later is found, by one question for all who want it, and one that went counts no more.
+    // After a rotation, one fetch serves all logins with the new key, and the old key is rejected.
     *set.0.lock().unwrap() = Set::keys(&[&new]);
     let all = (0..50).map(|_| asked(&providers, &keys, &by_new));
     assert!(futures::future::join_all(all).await.iter().all(Result::is_ok));
@@ -174,7 +174,7 @@ async fn published_keys_are_held_and_asked_for_again_at_a_bounded_rate() {
     let gone = asked(&providers, &keys, &by_old).await;
     assert!(matches!(gone, Err(VerifyError::Jwt(JwtError::UnknownKey))));
 
-    // Whoever forges waits at most for a few questions; who has a known key waits for none.
+    // Forged tokens cause only a few fetches, and a token with a cached key waits for none.
     let before = provider.asked();
     let forger = Signer::new("forged").sign(&json!({}));
     let storm = (0..40).map(|_| asked(&providers, &keys, &forger));
@@ -320,7 +320,7 @@ async fn an_issuer_says_where_its_keys_lie() {
         }
     }
 
-    // Its certificate has to be from the authority that was named.
+    // The provider's certificate must chain to the configured CA.
     let other = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
     let untrusted = Keys::Published(published(&other.cert.pem()));
     let error = asked(&Providers::default(), &untrusted, &jwt).await.unwrap_err();
@@ -384,7 +384,7 @@ async fn what_an_issuer_gives_for_a_code_has_to_be_for_us() {
         Providers::default(),
         Attempt::new("http://localhost/".to_owned(), 60),
     );
-    // It is told to the issuer with the address of the login.
+    // The issuer learns the nonce from the authorization URL.
     let nonce = serde_json::to_value(&attempt).unwrap()["nonce"].clone();
     const NOW_S: i64 = 1_800_000_000;
     let good = json!({"iss": provider.url, "sub": "ann", "aud": "us", "iat": NOW_S, "exp": NOW_S + 60, "nonce": nonce,

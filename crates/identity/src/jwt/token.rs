@@ -1,5 +1,5 @@
-//! A JWT, taken apart but not believed: three texts with dots between them
-//! ([RFC 7515](https://www.rfc-editor.org/rfc/rfc7515#section-7.1)).
+//! Parses a JWT in compact serialization ([RFC 7515](https://www.rfc-editor.org/rfc/rfc7515#section-7.1)) and
+//! verifies its signature.
 
 use super::{Algorithm, Claims, PublicKey};
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
@@ -8,7 +8,7 @@ use serde::Deserialize;
 use serde_json::Value;
 use zeroize::Zeroizing;
 
-/// What somebody presents, before its signature is checked.
+/// A parsed JWT whose signature has not been verified yet.
 pub struct Jwt<'a> {
     signed: &'a str,
     payload: &'a str,
@@ -17,33 +17,33 @@ pub struct Jwt<'a> {
     key_id: Option<String>,
 }
 
-/// Why a JWT proves nothing. No message repeats anything of it.
+/// Why a JWT was rejected. No message quotes the token.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum JwtError {
-    /// It is too long to be looked at.
+    /// The token exceeds the size limit.
     #[error("token has more than {BYTES_MAX} bytes")]
     TooLong,
-    /// It is no JWT.
+    /// The token is not a JWT.
     #[error("token is malformed: it must be a signed JWT in three parts")]
     Malformed,
-    /// By an algorithm that counts nothing here, or not for whoever checks it.
+    /// The algorithm is unsupported or not allowed here.
     #[error("invalid algorithm (alg) header parameter: token signed with unexpected algorithm")]
     Algorithm,
-    /// It asks for something that is not understood here.
+    /// The header has critical extensions.
     #[error("token has critical (crit) header parameters, which are not supported")]
     Critical,
-    /// None of the keys is the one that it names, or none signed it.
+    /// No known key has the token's key ID, or none verifies a token without one.
     #[error("error verifying token signature: no known key successfully validated the token signature")]
     UnknownKey,
-    /// The key that it names did not sign it.
+    /// The key that the token names does not verify its signature.
     #[error("error verifying token signature: failed to verify id token signature")]
     Signature,
-    /// It was signed, and says nothing that can be read.
+    /// The payload is not a JSON object.
     #[error("the token's claims are not a JSON object")]
     Claims,
 }
 
-/// The longest JWT: more than an HTTP header takes, and quick to look at.
+/// The maximum size of a JWT. It exceeds what fits into an HTTP header, and is still cheap to verify.
 pub const BYTES_MAX: usize = 64 << 10;
 
 #[derive(Deserialize)]
@@ -76,7 +76,7 @@ impl<'a> Jwt<'a> {
         })
     }
 
-    /// What it says, if one of these keys signed it by one of these algorithms.
+    /// Returns the claims if one of these keys signed the token with one of these algorithms.
     pub fn verify(&self, keys: &[PublicKey], algorithms: &[Algorithm]) -> Result<Claims, JwtError> {
         if !algorithms.contains(&self.algorithm) {
             return Err(JwtError::Algorithm);
@@ -93,13 +93,13 @@ impl<'a> Jwt<'a> {
         }
     }
 
-    /// Whether one of these keys can have signed it.
+    /// Whether one of these keys matches the token's algorithm and key ID.
     pub(super) fn names_one_of(&self, keys: &[PublicKey]) -> bool {
         let id = self.key_id.as_deref();
         keys.iter().any(|key| key.suits(self.algorithm, id))
     }
 
-    /// What it says, whoever wrote that: for asking somebody else who can tell.
+    /// The claims without verification. Only for tokens that another service verifies.
     pub fn unverified(&self) -> Result<Claims, JwtError> {
         let payload = decoded(self.payload).ok_or(JwtError::Malformed)?;
         let claims = serde_json::from_slice(&payload).map_err(|_| JwtError::Claims)?;
