@@ -1,13 +1,14 @@
-//! The HTTP client for every connection that Conclave opens: to its own API, identity providers, import sources and
-//! webhooks. Raft has its own transport.
+//! The HTTP client for every connection that Conclave opens: to its own API, identity providers, import
+//! sources and webhooks. Raft has its own transport.
 //!
-//! No client follows redirects, because a redirect would take credentials to an address that was not configured.
+//! No client follows redirects, because a redirect would take credentials to an address that was not
+//! configured.
 //!
-//! | file     | contents                                               |
-//! |----------|--------------------------------------------------------|
-//! | `trust`  | which server certificates are accepted                 |
-//! | `errors` | error messages that include the cause                  |
-//! | `retry`  | jitter for pauses, and the `Retry-After` header        |
+//! | module | purpose |
+//! |---|---|
+//! | `trust` | which server certificates are accepted |
+//! | `errors` | error messages that include the cause |
+//! | `retry` | jitter for pauses, and the `Retry-After` header |
 //!
 //! May depend on `conclave-files` and `conclave-types`.
 
