@@ -1,4 +1,4 @@
-//! An authority and what it signs.
+//! A certificate authority (CA), and the certificates that it issues.
 
 use super::{
     ClientName, DeviceName, NodeName, RequestedKey, certificate_pem, write_certificate, write_private_key,
@@ -17,18 +17,18 @@ use std::{
 };
 use zeroize::Zeroizing;
 
-/// What an authority may sign.
+/// What a CA may sign.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum AuthorityKind {
-    /// Nodes, and the API's server certificates.
+    /// Node certificates and the API's server certificates.
     Nodes,
-    /// Clients.
+    /// Client certificates.
     Clients,
-    /// Machines that join.
+    /// Device certificates.
     Devices,
 }
 
-/// From when until when a certificate is valid.
+/// A certificate's validity period.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Validity {
     pub from: SystemTime,
@@ -51,25 +51,25 @@ pub struct Issued {
     pub private_key_pem: Zeroizing<String>,
 }
 
-/// Why something could not be made.
+/// Why a CA or a certificate could not be created or loaded.
 #[derive(Debug, thiserror::Error)]
 pub enum PkiError {
-    /// A name does not fit into a certificate.
+    /// The name is not allowed in a certificate.
     #[error("{name:?} cannot stand in a certificate")]
     Name { name: String },
-    /// This authority signs other things.
+    /// This CA does not sign that kind of certificate.
     #[error("this is the CA of {0}; it does not sign that")]
     WrongAuthority(&'static str),
-    /// Keys, certificates.
+    /// Generating or parsing a key or certificate failed.
     #[error("cannot make or read a certificate: {0}")]
     Certificate(#[from] rcgen::Error),
-    /// Files.
+    /// Reading or writing a file failed.
     #[error("{0}")]
     File(#[from] io::Error),
 }
 
 impl Validity {
-    /// From an hour ago (clocks differ) for the given number of days.
+    /// Valid for `days` from now, and backdated by an hour to allow for clock skew.
     pub fn days(days: u32) -> Self {
         let now = SystemTime::now();
         let day = Duration::from_secs(24 * 60 * 60);
@@ -81,11 +81,12 @@ impl Validity {
 }
 
 impl Authority {
-    /// Makes a new authority. `cluster` is the cluster's name, for people who read certificates.
+    /// Generates a CA. `cluster` goes into its subject, for information only.
     pub fn generate(kind: AuthorityKind, cluster: &str, validity: Validity) -> Result<Self, PkiError> {
         let key = KeyPair::generate()?;
         let name = match kind {
-            // Clients that have several certificates choose by it, before they know whom they speak to.
+            // The name is the same in every cluster, because clients choose their certificate by it before
+            // they know the cluster.
             AuthorityKind::Devices => "Conclave machines CA".to_owned(),
             kind => format!("Conclave {} CA of {cluster}", kind.noun()),
         };
@@ -102,7 +103,7 @@ impl Authority {
         })
     }
 
-    /// Reads an authority from its PEM files.
+    /// Loads a CA from its PEM files.
     pub fn load(kind: AuthorityKind, certificate: &Path, private_key: &Path) -> Result<Self, PkiError> {
         let chain = pem::certificates(certificate).map_err(io::Error::other)?;
         let chain = chain.iter().map(|der| certificate_pem(der)).collect();
@@ -114,7 +115,7 @@ impl Authority {
         )
     }
 
-    /// The authority that has this certificate and private key.
+    /// Parses a CA's certificate and private key.
     pub fn from_pem(
         kind: AuthorityKind,
         certificate_pem: String,
@@ -129,12 +130,12 @@ impl Authority {
         })
     }
 
-    /// The authority's certificate, which its relying parties need.
+    /// The CA certificate, which relying parties need.
     pub fn certificate_pem(&self) -> &str {
         &self.certificate_pem
     }
 
-    /// Its private key (PKCS #8).
+    /// The CA's private key (PKCS #8).
     pub fn private_key_pem(&self) -> &Zeroizing<String> {
         &self.private_key_pem
     }
@@ -145,8 +146,8 @@ impl Authority {
         Ok(write_certificate(certificate, &self.certificate_pem)?)
     }
 
-    /// A node's certificate: it serves and connects, and bears the node's name. No host's: clients trust
-    /// this authority too, and whoever stole it could pose as the API.
+    /// Issues a node certificate, for both server and client authentication. It has no host name, because
+    /// clients trust this CA too, and a stolen node certificate could otherwise impersonate the API.
     pub fn issue_node(&self, name: &NodeName, validity: Validity) -> Result<Issued, PkiError> {
         self.expect(AuthorityKind::Nodes)?;
         let mut params = params(name.node(), validity);
@@ -158,7 +159,7 @@ impl Authority {
         self.issue(params)
     }
 
-    /// The API's server certificate: it only serves, and is no node.
+    /// Issues the API's server certificate. It is valid only for server authentication and names no node.
     pub fn issue_api_server(&self, hosts: &[String], validity: Validity) -> Result<Issued, PkiError> {
         self.expect(AuthorityKind::Nodes)?;
         let mut params = params("Conclave API", validity);
@@ -167,7 +168,7 @@ impl Authority {
         self.issue(params)
     }
 
-    /// A client's certificate with exactly one name.
+    /// Issues a client certificate with exactly one name.
     pub fn issue_client(&self, name: &ClientName, validity: Validity) -> Result<Issued, PkiError> {
         self.expect(AuthorityKind::Clients)?;
         let refused = || PkiError::Name {
@@ -195,7 +196,7 @@ impl Authority {
         self.issue(params)
     }
 
-    /// The certificate, by PEM, of a machine that has this key. The machine's ID is its only name.
+    /// Issues a device certificate for this public key, in PEM. The device ID is its only name.
     pub fn certify_device(
         &self,
         name: &DeviceName,
@@ -266,11 +267,11 @@ fn unnamed_params(validity: Validity) -> CertificateParams {
     params
 }
 
-/// One that no other certificate has: lists of revoked certificates go by it. The library would make it of the public key,
-/// and two for the same key would have the same.
+/// A random serial number. Revocation lists identify certificates by it, and rcgen's default is derived from
+/// the public key, so two certificates for one key would share it.
 fn serial_number() -> SerialNumber {
     let mut random = random_bytes::<16>();
-    // Positive, and always of one length.
+    // Make it positive and of constant length.
     random[0] = random[0] & 0x7f | 0x40;
     SerialNumber::from_slice(&random)
 }

@@ -1,4 +1,4 @@
-//! Writes PEM files: keys so that only their owner can ever read them.
+//! Writes PEM files. Private keys are created readable only by their owner.
 
 use base64::{Engine, prelude::BASE64_STANDARD};
 use std::{
@@ -23,7 +23,7 @@ pub fn write_certificate(path: &Path, pem: &str) -> io::Result<()> {
     write(path, pem.as_bytes(), 0o644)
 }
 
-/// A certificate by DER as PEM (RFC 7468).
+/// Converts a certificate from DER to PEM (RFC 7468).
 pub fn certificate_pem(der: &[u8]) -> String {
     const LINE: usize = 64;
     let encoded = BASE64_STANDARD.encode(der);

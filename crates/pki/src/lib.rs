@@ -1,12 +1,11 @@
-//! Makes certificates for people without an authority of their own.
+//! Creates CAs and issues certificates, for operators who have no PKI of their own.
 //!
-//! Two authorities in files, nodes' and clients', never the same. The node CA signs node certificates, which
-//! bear the URI name `conclave://CLUSTER/NODE`, and the API's server certificates, which bear no
-//! such name and serve only as a server's: such a leaf is neither a node nor a client. The client
-//! CA signs client certificates and nothing else.
+//! Nodes and clients have separate CAs, stored in files. The node CA signs node certificates, which have the
+//! URI name `conclave://CLUSTER/NODE`. It also signs the API's server certificates, which lack that name and
+//! are accepted neither as a node nor as a client. The client CA signs only client certificates.
 //!
-//! A third one signs for machines that join, and for nothing else: `conclave-device://CLUSTER/ID`. Its key lies sealed in
-//! the cluster (`src/devices`).
+//! A third CA signs only device certificates, named `conclave-device://CLUSTER/ID`. Its key is stored
+//! encrypted in the cluster (`crates/service/src/devices`).
 //!
 //! May depend on `conclave-files` and `conclave-types`.
 

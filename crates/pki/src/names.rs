@@ -1,4 +1,4 @@
-//! The names that certificates bear.
+//! The names of nodes, devices and clients in certificates.
 
 use conclave_types::name::is_format_character;
 use std::fmt;
@@ -10,12 +10,12 @@ pub struct NodeName {
     node: String,
 }
 
-/// Why a text is no node name.
+/// An invalid node or cluster name.
 #[derive(Debug, thiserror::Error)]
 #[error("{0:?} must have 1 to 63 characters of a-z, 0-9 and -")]
 pub struct NodeNameError(String);
 
-/// The name of a machine that joined, in its certificate: `conclave-device://CLUSTER/ID`.
+/// A device's name in its certificate: `conclave-device://CLUSTER/ID`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct DeviceName {
     cluster: String,
@@ -35,7 +35,7 @@ impl NodeName {
     /// The scheme of a node's URI name. A certificate with such a name is never a client's.
     pub const SCHEME: &'static str = "conclave://";
 
-    /// A node of a cluster.
+    /// Validates the names of a cluster and one of its nodes.
     pub fn new(cluster: &str, node: &str) -> Result<Self, NodeNameError> {
         for part in [cluster, node] {
             if !is_name(part) {
@@ -48,7 +48,7 @@ impl NodeName {
         })
     }
 
-    /// The node's part.
+    /// The node's name without the cluster.
     pub fn node(&self) -> &str {
         &self.node
     }
@@ -61,12 +61,12 @@ impl fmt::Display for NodeName {
 }
 
 impl DeviceName {
-    /// The scheme of such a name. A certificate with one is a machine's, and has no other name.
+    /// The scheme of a device's URI name. A certificate with such a name must have no other.
     pub const SCHEME: &'static str = "conclave-device://";
-    /// The most characters of an ID.
+    /// The maximum length of a device ID.
     const ID_MAX: usize = 64;
 
-    /// A machine of a cluster. `None`: no cluster is called so, or no machine.
+    /// `None` if the cluster name or the device ID is invalid.
     pub fn new(cluster: &str, device: &str) -> Option<Self> {
         let is_id = (1..=Self::ID_MAX).contains(&device.len())
             && device.bytes().all(|byte| byte.is_ascii_alphanumeric());
@@ -76,18 +76,18 @@ impl DeviceName {
         })
     }
 
-    /// Reads one as it is written.
+    /// Parses the URI form.
     pub fn parse(uri: &str) -> Option<Self> {
         let (cluster, device) = uri.strip_prefix(Self::SCHEME)?.split_once('/')?;
         Self::new(cluster, device)
     }
 
-    /// The cluster that the machine joined.
+    /// The cluster in which the device is enrolled.
     pub fn cluster(&self) -> &str {
         &self.cluster
     }
 
-    /// The machine's ID.
+    /// The device ID.
     pub fn device(&self) -> &str {
         &self.device
     }
@@ -99,8 +99,7 @@ impl fmt::Display for DeviceName {
     }
 }
 
-/// Whether a node or cluster may have this name: it becomes part of a URI, a DNS label and a
-/// folder.
+/// Whether this is a valid node or cluster name. It becomes part of a URI, a DNS label and a directory name.
 pub fn is_name(name: &str) -> bool {
     (1..=63).contains(&name.len())
         && name
@@ -112,7 +111,7 @@ impl ClientName {
     /// Parses `uri:…`, `email:…`, `dns:…` or `cn:…`, the form in which grants name principals.
     pub fn parse(text: &str) -> Option<Self> {
         let (kind, name) = text.split_once(':')?;
-        // With a character that nobody sees it would look like somebody else's.
+        // An invisible character would let the name pass for another.
         if name.is_empty() || name.contains(|c: char| c.is_control() || is_format_character(c)) {
             return None;
         }

@@ -1,5 +1,5 @@
-//! A key pair that somebody wants a certificate for, and what its authority learns of it. Of a request for a certificate nothing else is read: what names
-//! and rights the certificate has, its authority says.
+//! Certificate signing requests (CSRs): creating one for a new key pair, and verifying one. Only the public
+//! key is taken from a CSR; the CA decides the certificate's names and usages.
 
 use conclave_files::pem::parse_blocks;
 use rcgen::{
@@ -11,37 +11,37 @@ use x509_parser::{
 };
 use zeroize::Zeroizing;
 
-/// A key pair that is to get a certificate. It leaves its owner only as a request.
+/// A key pair that needs a certificate. Only its CSR is sent to the CA.
 pub struct NewKeyPair(KeyPair);
 
-/// A public key whose private half the one who asks has.
+/// The public key of a verified CSR, whose sender has the private key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RequestedKey {
     key: SubjectPublicKeyInfo,
     der: Vec<u8>,
 }
 
-/// Why a request for a certificate is none. The messages are for its sender.
+/// Why a CSR was rejected. The messages are sent to the requester.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum RequestError {
-    /// Not one, whole, by PEM.
+    /// The input is not a complete CSR in PEM.
     #[error("it is no certificate request by PEM (PKCS #10)")]
     Malformed,
-    /// RSA, above all.
+    /// The key's algorithm is not supported, as with RSA.
     #[error("its key is none of Ed25519, P-256 and P-384")]
     Algorithm,
-    /// Whoever sent it does not have the key.
+    /// The signature does not prove possession of the key.
     #[error("its signature is not by its own key")]
     Signature,
 }
 
 impl NewKeyPair {
-    /// A new one (P-256).
+    /// Generates a P-256 key pair.
     pub fn generate() -> Result<Self, rcgen::Error> {
         KeyPair::generate().map(Self)
     }
 
-    /// The one that was written earlier.
+    /// Parses a stored private key.
     pub fn from_pem(private_key_pem: &str) -> Result<Self, rcgen::Error> {
         KeyPair::from_pem(private_key_pem).map(Self)
     }
@@ -51,7 +51,7 @@ impl NewKeyPair {
         Zeroizing::new(self.0.serialize_pem())
     }
 
-    /// By which a certificate is asked for (PKCS #10). It names nobody.
+    /// A CSR (PKCS #10) for this key, with an empty subject.
     pub fn request_pem(&self) -> Result<String, rcgen::Error> {
         let mut params = CertificateParams::default();
         params.distinguished_name = DistinguishedName::new();
@@ -60,7 +60,7 @@ impl NewKeyPair {
 }
 
 impl RequestedKey {
-    /// Reads a request by PEM, and checks that its sender has the private key.
+    /// Parses a CSR in PEM and verifies its signature.
     pub fn of_request(pem: &str) -> Result<Self, RequestError> {
         let request = parse_blocks(pem, &["CERTIFICATE REQUEST"]).into_iter().next();
         let (_, request) = request.and_then(Result::ok).ok_or(RequestError::Malformed)?;
@@ -75,7 +75,7 @@ impl RequestedKey {
         if !is_edwards && ![&PKCS_ECDSA_P256_SHA256, &PKCS_ECDSA_P384_SHA384].contains(&key.algorithm()) {
             return Err(RequestError::Algorithm);
         }
-        // The signature says itself by what it is checked, whatever kind of key it is said to be by.
+        // Verification uses the algorithm that the signature names, so that must match the key's type.
         if is_edwards != (request.signature_algorithm.algorithm == OID_SIG_ED25519) {
             return Err(RequestError::Signature);
         }
@@ -84,12 +84,12 @@ impl RequestedKey {
         Ok(Self { key, der })
     }
 
-    /// For the certificate.
+    /// The key to put into the certificate.
     pub fn public_key(&self) -> &SubjectPublicKeyInfo {
         &self.key
     }
 
-    /// The key in its one form: a `SubjectPublicKeyInfo` by DER.
+    /// The key in canonical form: a `SubjectPublicKeyInfo` in DER.
     pub fn der(&self) -> &[u8] {
         &self.der
     }

@@ -18,23 +18,23 @@ pub enum CertificateNameError {
     /// A node's certificate.
     #[error("a node's certificate is no client's")]
     Node,
-    /// A machine's certificate names it alone, and in one way.
+    /// A device certificate has a malformed or an additional name.
     #[error("the certificate names a machine that joined, and something else beside")]
     Device,
     /// It has no name of any type.
     #[error("the certificate has no URI, e-mail, DNS or common name")]
     NoName,
-    /// Which one is meant?
+    /// The certificate has several names of the deciding type.
     #[error("the certificate has more than one {0} name")]
     TwoNames(&'static str),
-    /// A name that cannot be a principal's.
+    /// The name is not a valid principal.
     #[error("the certificate's name cannot be used: {0}")]
     Name(#[from] PrincipalError),
 }
 
 /// The name and expiry of a client certificate. Its signature is not checked here.
 pub struct CertificateSubject {
-    /// Whom it names.
+    /// The client or device that it names.
     pub named: Named,
     /// When it expires.
     pub not_after: SystemTime,
@@ -57,7 +57,7 @@ impl CertificateSubject {
     }
 }
 
-/// Whom a certificate names.
+/// The client or device that a certificate names.
 pub enum Named {
     /// A client with a certificate from a configured CA.
     Client(Principal),
@@ -133,7 +133,7 @@ fn principal_of(certificate: &X509Certificate<'_>) -> Result<Principal, Certific
     Err(CertificateNameError::NoName)
 }
 
-/// URI schemes have no case.
+/// URI schemes are case-insensitive.
 fn has_scheme(uri: &str, scheme: &str) -> bool {
     uri.get(..scheme.len())
         .is_some_and(|start| start.eq_ignore_ascii_case(scheme))
