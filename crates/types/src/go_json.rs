@@ -1,18 +1,18 @@
-//! How Go's `encoding/json` finds the field that a key means: without regard to case. What was written for setec,
-//! requests and policies, relies on it.
+//! Case-insensitive matching of JSON keys, as Go's `encoding/json` does it. Requests and policies written for
+//! setec rely on it.
 
-/// Whether a key means the field of this name, which is in lower case.
+/// Whether `key` matches the field `name`, which must be in lower case.
 pub fn is_key(key: &str, name: &str) -> bool {
     folded(key).eq(name.chars())
 }
 
-/// Whether a key begins like a field's name: it may be that name, misspelt.
+/// Whether `key` starts with the field `name`, and so may be a misspelling of it.
 pub(crate) fn begins_like(key: &str, name: &str) -> bool {
     let mut key = folded(key);
     name.chars().all(|character| key.next() == Some(character))
 }
 
-/// Folds case by Unicode's simple folding, in which two characters outside of ASCII fold to a letter within.
+/// Applies Unicode simple case folding, in which two non-ASCII characters fold to ASCII letters.
 fn folded(key: &str) -> impl Iterator<Item = char> + '_ {
     key.chars().map(|character| match character {
         '\u{17f}' => 's',

@@ -1,16 +1,16 @@
-//! A value in clear. It is wiped from memory when dropped, compares in constant time, and has
-//! neither `Debug` nor `Serialize` nor `Clone`, so that it cannot reach a log or a record by accident.
+//! The type of a plaintext secret value. It is zeroized on drop, compares in constant time, and implements
+//! neither `Debug`, `Serialize` nor `Clone`, so that it cannot reach a log or storage by accident.
 
 use serde::Serialize;
 use std::io;
 use subtle::ConstantTimeEq;
 use zeroize::Zeroizing;
 
-/// A secret's value in clear.
+/// A secret's value in plaintext.
 pub struct Plaintext(Zeroizing<Vec<u8>>);
 
 impl Plaintext {
-    /// Takes the bytes over. Copies that the caller made before are the caller's to wipe.
+    /// Takes ownership of the bytes. The caller must zeroize any copies that it made.
     pub fn new(bytes: Vec<u8>) -> Self {
         Self(Zeroizing::new(bytes))
     }
@@ -45,7 +45,8 @@ impl From<Zeroizing<Vec<u8>>> for Plaintext {
     }
 }
 
-/// Writes JSON that may hold a value. It is measured first, so that the buffer never moves and leaves no copy behind.
+/// Serializes JSON that may contain a secret. It is measured first, so that the buffer never reallocates and
+/// leaves a copy behind.
 pub fn json(message: &impl Serialize) -> Zeroizing<Vec<u8>> {
     let mut size = Size(0);
     write(&mut size, message);
@@ -58,7 +59,7 @@ fn write(into: impl io::Write, message: &impl Serialize) {
     serde_json::to_writer(into, message).expect("our messages always have a JSON form");
 }
 
-/// Counts what is written.
+/// A writer that only counts bytes.
 struct Size(usize);
 
 impl io::Write for Size {

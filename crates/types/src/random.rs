@@ -1,4 +1,4 @@
-//! Randomness, always from the operating system.
+//! Random bytes, always from the operating system.
 
 /// Random bytes.
 pub fn random_bytes<const N: usize>() -> [u8; N] {
@@ -8,7 +8,7 @@ pub fn random_bytes<const N: usize>() -> [u8; N] {
         match rustix::rand::getrandom(&mut bytes[filled..], rustix::rand::GetRandomFlags::empty()) {
             Ok(count) => filled += count,
             Err(rustix::io::Errno::INTR) => {}
-            // Keys, nonces and salts without randomness would be worse than no process at all.
+            // Crashing is better than keys, nonces or salts that are not random.
             Err(error) => panic!("the operating system gives no randomness: {error}"),
         }
     }

@@ -12,7 +12,7 @@ pub enum Action {
     Info,
     /// Add a value.
     Put,
-    /// Make and activate a version of a chosen number.
+    /// Create and activate a version with a chosen number.
     CreateVersion,
     /// Choose the active version.
     Activate,
@@ -36,7 +36,7 @@ impl Action {
         Self::Operate,
     ];
 
-    /// As rules write it.
+    /// The action's name in rules.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Get => "get",

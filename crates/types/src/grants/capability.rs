@@ -1,12 +1,12 @@
-//! Rules of Tailscale's capability `tailscale.com/cap/secrets`, read as setec reads them, with Go's `encoding/json`:
-//! keys are matched without regard to case, the last of several wins, unknown ones are ignored, `null` is an empty
-//! list.
+//! Parses the rules in Tailscale's capability `tailscale.com/cap/secrets` as setec does with Go's
+//! `encoding/json`: keys are case-insensitive, the last duplicate wins, unknown keys are ignored, and `null`
+//! is an empty list.
 //!
-//! setec has no rights over a whole cluster, and no namespaces, so that a misspelt key can only take rights there. Here
-//! it could widen them. So a rule with an unknown key that begins like one of ours is left out, and `audit` and `operate`
-//! are given only by a rule that has no `secret` at all, or the pattern `*` in it.
+//! setec has no cluster-wide permissions and no namespaces, so there a misspelled key can only remove
+//! permissions. Here it could widen them. So a rule is skipped if it has an unknown key that starts like a
+//! known one, and `audit` and `operate` are granted only by a rule without `secret` or with the pattern `*`.
 //!
-//! Rights only grow by rules, so one that cannot be used is left out, and the others hold.
+//! Rules only add permissions, so an invalid one is skipped and the others still apply.
 
 use super::{GrantError, WrittenGrant, without_quoted};
 use crate::go_json::{begins_like, is_key};
@@ -16,17 +16,17 @@ use serde::{
 };
 use std::fmt;
 
-/// A rule that was left out.
+/// An invalid rule that was skipped.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("rule {position}: {error}")]
 pub struct UnusableRule {
     /// 1-based, among the values of the capability.
     pub position: usize,
-    /// Why. It quotes nothing of the rule.
+    /// Why it is invalid. The message does not quote the rule.
     pub error: GrantError,
 }
 
-/// Reads one value of the capability, in JSON.
+/// Parses one JSON value of the capability.
 pub(super) fn read(json: &str) -> Result<WrittenGrant, GrantError> {
     let rule: Option<Rule> = serde_json::from_str(json)
         .map_err(|error| GrantError::Malformed(without_quoted(&error.to_string())))?;
@@ -38,7 +38,7 @@ pub(super) fn read(json: &str) -> Result<WrittenGrant, GrantError> {
         mount,
     } = rule.unwrap_or_default();
     let secret = secret.map(|list| match texts(list) {
-        // It is there, so the rule is not about the whole cluster: this is a pattern that matches nothing.
+        // The key is present, so the rule is not cluster-wide. The empty pattern matches nothing.
         none if none.is_empty() => vec![String::new()],
         patterns => patterns,
     });
@@ -56,8 +56,8 @@ pub(super) const KEYS: [&str; 5] = ["action", "secret", "namespace", "store", "m
 
 type List = Option<Vec<Option<String>>>;
 
-/// An element that is `null` is the empty text, which is no action and matches no secret. It is not left out: a rule
-/// without any pattern would be one for the whole cluster.
+/// Converts a `null` element to the empty string, which is no action and matches no secret. Dropping it could
+/// leave a rule without patterns, which would be cluster-wide.
 fn texts(list: List) -> Vec<String> {
     let elements = list.unwrap_or_default().into_iter();
     elements.map(Option::unwrap_or_default).collect()
@@ -66,7 +66,7 @@ fn texts(list: List) -> Vec<String> {
 #[derive(Default)]
 struct Rule {
     action: List,
-    /// `None`: there is no such key.
+    /// `None` if the key is absent.
     secret: Option<List>,
     namespace: Option<String>,
     store: Option<String>,
@@ -92,7 +92,7 @@ impl<'de> Deserialize<'de> for Rule {
                     } else if is_key(&key, "secret") {
                         rule.secret = Some(map.next_value()?);
                     } else if is_key(&key, "namespace") {
-                        // For a text, other than for a list, `null` changes nothing.
+                        // For a string, unlike a list, Go treats `null` as no change.
                         rule.namespace = map.next_value::<Option<_>>()?.or(rule.namespace);
                     } else if is_key(&key, "store") {
                         rule.store = map.next_value::<Option<_>>()?.or(rule.store);
@@ -149,7 +149,7 @@ mod tests {
             r#"{"action": ["get"], "secret": null}"#,
             r#"{"action": null, "secret": ["*"]}"#,
             r#"{"action": ["get"], "secret": ["*"], "Secret": null}"#,
-            // Not the whole cluster's.
+            // This does not grant a cluster-wide permission.
             r#"{"action": ["operate"], "secret": [null]}"#,
         ] {
             assert_eq!(allowed(&[rule]), (vec![], vec![]), "{rule}");
@@ -200,7 +200,7 @@ mod tests {
         for (rule, is_given) in [
             (r#"{"action": ["operate"]}"#, true),
             (r#"{"action": ["operate"], "comment": "admins"}"#, true),
-            // As the configuration writes "everything" too.
+            // The grants file writes "everything" this way too.
             (r#"{"action": ["operate"], "secret": ["*"]}"#, true),
             (r#"{"action": ["operate"], "secret": null}"#, false),
             (r#"{"action": ["operate"], "Secret": null}"#, false),

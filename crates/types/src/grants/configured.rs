@@ -1,8 +1,7 @@
-//! Grants from the configuration: principals and their rules, replaced as a whole on reload.
+//! The grants file: a table of principals and their rules, replaced atomically on reload.
 //!
-//! A table that cannot be read leaves the old one in force, and the error is shown, so that a node
-//! that was left behind is seen; the digest tells whether two nodes have the same table. So does one that
-//! would lock everybody out (`lockout`).
+//! If the new table is invalid or would lock everyone out (`lockout`), the old one stays active and the
+//! status shows the error. The digest shows whether two nodes have the same table.
 
 use super::{Action, Grants, Principal, WrittenGrant, capability::KEYS, lockout, without_quoted};
 use crate::name::{Tags, misleading_character};
@@ -15,53 +14,53 @@ use std::{
 };
 use toml::de::{DeTable, DeValue};
 
-/// Principals (`type:name`) and their rules, as written: in TOML
-/// `"email:alice@example.org" = [{ action = ["get"], secret = ["dev/*"] }]`, in JSON alike.
+/// Principals (`type:name`) and their rules, as written in TOML or JSON: `"email:alice@example.org" = [{
+/// action = ["get"], secret = ["dev/*"] }]`.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct GrantsTable(pub BTreeMap<String, Vec<WrittenGrant>>);
 
-/// The grants in force. Reading is cheap and never waits for a reload.
+/// The active grants. Reading is cheap and never waits while a reload parses.
 pub struct ConfiguredGrants {
     state: RwLock<State>,
 }
 
-/// What is in force, for status and metric.
+/// The state of the grants, for the node's status and metrics.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct GrantsStatus {
-    /// SHA-256, in hex, of the canonical form (RFC 8785) of the table in force.
+    /// The SHA-256 of the active table's canonical form (RFC 8785), in hexadecimal.
     pub digest: String,
     /// Why the last reload failed, if it did.
     pub load_error: Option<String>,
-    /// Which rights over the cluster nobody has any more, if somebody had them before a reload.
+    /// Names the cluster-wide permissions that a reload left to no principal.
     pub warning: Option<String>,
 }
 
-/// Why a table cannot be used.
+/// Why a grants table is invalid.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("{reason}")]
 pub struct UnusableTable {
-    /// The key that it is about. A message that is logged names its line instead: who has which rights is nobody's
-    /// business who reads logs, and a key that is no principal may be a secret's name in the wrong place.
+    /// The offending key. Log messages give its line number instead, because log readers must not learn who
+    /// has which permissions, and an invalid key may be a misplaced secret name.
     key: String,
     reason: String,
 }
 
 struct State {
     grants: BTreeMap<Principal, Arc<Grants>>,
-    /// Whether any table was ever in force.
+    /// Whether a table has ever been loaded.
     has_read: bool,
-    /// Rights over the cluster that nobody has since a reload.
+    /// The cluster-wide permissions that no principal has had since a reload.
     lost: Vec<Action>,
     status: GrantsStatus,
 }
 
 impl GrantsTable {
-    /// The most bytes of a file of grants.
+    /// The maximum size of a grants file.
     pub const FILE_LIMIT_BYTES: usize = 4 * 1024 * 1024;
 
-    /// Reads and checks TOML. The error names the line and quotes nothing of it, for it is logged, and a line
-    /// names secrets.
+    /// Parses and validates TOML. The error gives a line number and quotes nothing, because it is logged and
+    /// the line names secrets.
     pub fn from_toml(text: &str) -> Result<Self, Fault> {
         let table: Self = toml::from_str(text).map_err(|error| {
             let before = error.span().map_or(0, |span| span.start);
@@ -76,10 +75,10 @@ impl GrantsTable {
         }
     }
 
-    /// Reads and checks JSON. The error names the line and quotes nothing of it.
+    /// Parses and validates JSON. The error gives a line number and quotes nothing.
     pub fn from_json(text: &str) -> Result<Self, Fault> {
         let table: Self = serde_json::from_str(text).map_err(|error| {
-            // It says the line at its end, where people look for it less.
+            // serde_json puts the line number at the end of its message. Move it to the front.
             let message = parse_error(&error.to_string());
             let reason = message.split(" at line ").next().unwrap_or_default();
             Fault::at(error.line().max(1), reason)
@@ -98,7 +97,7 @@ impl GrantsTable {
         self.resolve().map(drop)
     }
 
-    /// Whether anybody may do anything, and whether anybody may operate the cluster. Of a table that was checked.
+    /// Whether any principal has any permission, and whether any has `operate`. The table must be valid.
     pub fn gives_rights(&self) -> (bool, bool) {
         let grants = self.resolve().unwrap_or_default();
         let gives = |right: fn(&Grants) -> bool| grants.values().any(|grants| right(grants));
@@ -108,8 +107,8 @@ impl GrantsTable {
         )
     }
 
-    /// Names that are not what they look like, by their lines in the text that the table was read from. Somebody may
-    /// mean them. They are not repeated, for what is found is logged.
+    /// Warnings about principals whose names could be mistaken for others, with their lines in `text`. Such a
+    /// name may be intended. The warnings do not quote it, because they are logged.
     pub fn misleading_names(&self, text: &str) -> Vec<Fault> {
         let fault = |key: &String| {
             let (_, name) = key.split_once(':')?;
@@ -148,7 +147,7 @@ impl GrantsTable {
 }
 
 impl UnusableTable {
-    /// The 1-based line in the text that the table was read from, where it lies below these keys.
+    /// The 1-based line of the offending key in `text`, where the table is nested under the keys `below`.
     pub fn line_in_toml(&self, text: &str, below: &[&str]) -> Option<usize> {
         line_in_toml(&self.key, text, below)
     }
@@ -183,7 +182,8 @@ fn line_at(text: &str, offset: usize) -> usize {
 }
 
 impl ConfiguredGrants {
-    /// The first table. One that is not valid leaves every principal without rights, and says so.
+    /// Loads the initial table. If it is invalid, no principal has permissions and the status shows the
+    /// error.
     pub fn new(table: Result<GrantsTable, String>) -> Self {
         let empty = GrantsTable::default();
         let state = State {
@@ -203,7 +203,7 @@ impl ConfiguredGrants {
         configured
     }
 
-    /// Puts another table in force, or keeps the old one and remembers why.
+    /// Activates a new table, or keeps the old one and records the error.
     pub fn reload(&self, table: Result<GrantsTable, String>) -> GrantsStatus {
         let resolved = table.and_then(|table| {
             let grants = table.resolve().map_err(|unusable| unusable.to_string())?;
@@ -237,19 +237,19 @@ impl ConfiguredGrants {
         state.status.clone()
     }
 
-    /// Whether no table could be read yet, so that nobody has rights.
+    /// Whether no table has been loaded yet, so that no principal has permissions.
     pub fn are_missing(&self) -> bool {
         let state = self.state.read().unwrap_or_else(|poisoned| poisoned.into_inner());
         !state.has_read
     }
 
-    /// A principal's grants; nobody who is not in the table has any.
+    /// A principal's grants. Empty if it is not in the table.
     pub fn of(&self, principal: &Principal) -> Arc<Grants> {
         let state = self.state.read().unwrap_or_else(|poisoned| poisoned.into_inner());
         state.grants.get(principal).cloned().unwrap_or_default()
     }
 
-    /// What is granted to a machine or a key, and to its tags.
+    /// The union of the grants of a device or key and of its tags.
     pub fn of_tagged(&self, principal: &Principal, tags: &Tags) -> Arc<Grants> {
         let state = self.state.read().unwrap_or_else(|poisoned| poisoned.into_inner());
         let own = state.grants.get(principal);
@@ -257,7 +257,7 @@ impl ConfiguredGrants {
         let several: Vec<_> = of_tags.flatten().chain(own).collect();
         match &several[..] {
             [] => Arc::default(),
-            // Most have one tag, and nothing of their own.
+            // The common case: one tag and no grants of its own.
             [one] => Arc::clone(one),
             several => Arc::new(Grants::together(several.iter().map(|grants| &***grants))),
         }
@@ -269,7 +269,7 @@ impl ConfiguredGrants {
         state.grants.clone()
     }
 
-    /// What is in force.
+    /// The digest of the active table and the result of the last reload.
     pub fn status(&self) -> GrantsStatus {
         self.state
             .read()
@@ -335,7 +335,7 @@ mod tests {
             "\"cn:x\" = [{ action = [\"fetch\"] }]",
             "\"cn:x\" = [{ secrets = [] }]",
             "=",
-            // Nobody would have any right.
+            // An empty file would lock everyone out.
             "",
         ] {
             let status = configured.reload(read(broken));

@@ -1,4 +1,4 @@
-//! Any text as a principal, and as a table of grants.
+//! Fuzz tests of the parsers for principals and grants tables.
 
 use super::{Grants, GrantsTable, Principal, PrincipalKind};
 use conclave_fuzz::{explore, in_bounded_memory};
@@ -29,9 +29,9 @@ fn principals() {
     });
 }
 
-/// What stands for a secret's name in an input.
+/// The placeholder for a secret's name in an input.
 const NAME: &str = "NAME";
-/// What it is replaced by: nothing that a message says by itself.
+/// Its replacement, which no error message contains unless it quotes the input.
 const HIDDEN: &str = "zq-hidden-zq";
 
 #[test]

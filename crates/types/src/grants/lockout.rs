@@ -1,19 +1,21 @@
-//! A reload must not lock everybody out, nor keep anybody in.
+//! Keeps a reload of the grants file from locking everyone out by accident.
 //!
-//! A file of grants is empty for a moment, or cut off, when a disk is full or a template gave nothing; read then, it
-//! would take everybody's rights. So a table after which nobody has any right is refused where somebody had one before.
-//! Whoever means it says so: all who lose their rights stay in the table, with an empty list for one.
+//! A full disk or a failed template can leave the file empty or truncated. So a table that leaves no
+//! principal any permission is rejected if the previous one granted some. To do that on purpose, keep the
+//! principals in the table with empty rule lists.
 //!
-//! Any other table is taken up, also one after which nobody operates the cluster or reads its audit: the line that was
-//! deleted may have been a thief's. That nobody has such a right any more is said for as long as it is so.
+//! Every other table is accepted, even if it leaves no operator or auditor, because the deleted line may have
+//! been an attacker's. The status then shows a warning until a principal has that permission again.
 
 use super::{Action, Grants, Principal};
 use std::{collections::BTreeMap, sync::Arc};
 
 type Table = BTreeMap<Principal, Arc<Grants>>;
 
+/// Rejects a table that removes all permissions implicitly.
+///
 /// # Errors
-/// Says how to say that it is meant.
+/// The message explains how to remove them on purpose.
 pub(super) fn check(before: &Table, after: &Table) -> Result<(), String> {
     let mut had_rights = before.iter().filter(|(_, grants)| !grants.is_empty());
     let has_rights = after.values().any(|grants| !grants.is_empty());
@@ -27,7 +29,8 @@ pub(super) fn check(before: &Table, after: &Table) -> Result<(), String> {
     Ok(())
 }
 
-/// Which rights over the whole cluster nobody has any more. `lost_before` were lost by earlier tables.
+/// The cluster-wide permissions that no principal has any more. `lost_before` were removed by previous
+/// reloads.
 pub(super) fn lost(before: &Table, lost_before: &[Action], after: &Table) -> Vec<Action> {
     let is_given = |table: &Table, action| table.values().any(|grants| grants.allows_cluster(action));
     let mut rights = vec![Action::Operate, Action::Audit];
@@ -37,7 +40,7 @@ pub(super) fn lost(before: &Table, lost_before: &[Action], after: &Table) -> Vec
     rights
 }
 
-/// What to say of them.
+/// The warning about lost permissions.
 pub(super) fn warning(lost: &[Action]) -> Option<String> {
     let rights: Vec<String> = lost.iter().map(|right| format!("`{}`", right.as_str())).collect();
     (!rights.is_empty()).then(|| {
@@ -57,7 +60,7 @@ mod tests {
         "cn:app" = [{ action = ["get"], secret = ["app/*"] }]
     "#;
 
-    /// Why a table is refused after another.
+    /// The error of loading `after` while `before` is active.
     fn refusal(before: &str, after: &str) -> Option<String> {
         let read = |text| GrantsTable::from_toml(text).map_err(|fault| fault.to_string());
         let grants = ConfiguredGrants::new(read(before));
@@ -83,12 +86,12 @@ mod tests {
         for after in [
             "\"cn:operator\" = []\n\"cn:app\" = []",
             "\"cn:operator\" = []\n\"cn:app\" = [{ action = [\"get\"], secret = [\"*\"] }]",
-            // Another name for the operator, whose certificate was stolen.
+            // The operator gets a new name because their certificate was stolen.
             "\"cn:operator-2\" = [{ action = [\"operate\"] }]",
         ] {
             assert_eq!(refusal(BEFORE, after), None, "{after}");
         }
-        // Where nobody had any, nobody loses any.
+        // If there were no permissions, none are lost.
         assert_eq!(refusal("", ""), None);
         assert_eq!(
             refusal(
@@ -116,7 +119,7 @@ mod tests {
         let operator = "cn:operator".parse().unwrap();
         for (after, said) in [
             (without_operator, Some("`operate`")),
-            // It stays true.
+            // The warning persists across reloads.
             (without_operator, Some("`operate`")),
             (without_both, Some("`operate` or `audit`")),
             (before, None),

@@ -1,8 +1,8 @@
-//! Who callers are, and what they may do.
+//! Principals and their grants.
 //!
-//! Grants have setec's own form: rules of actions and secret patterns. What no rule allows is
-//! refused; no action implies another. They come from Tailscale's capability or from the
-//! configuration; a caller has those of one identity, never a union.
+//! Grants have setec's form: rules of actions and secret name patterns. Whatever no rule allows is denied,
+//! and no action implies another. They come from a Tailscale capability or from the grants file. A caller has
+//! the grants of one identity, never a union of two.
 
 mod action;
 mod capability;

@@ -1,4 +1,5 @@
-//! Principals keep their type: `email:a@b` and `cn:a@b` are two, whoever they are.
+//! The names of authenticated callers. A principal includes its type, so `email:a@b` and `cn:a@b` are
+//! different.
 
 use crate::name::{NoTag, Tag};
 use std::{fmt, str::FromStr, sync::Arc};
@@ -16,50 +17,50 @@ pub enum PrincipalKind {
     Cn,
     /// A tailnet user's login, or a tagged node's tags.
     Tailscale,
-    /// What a token says of its holder, in APIs whose callers are known by one. It brings its own rights: a table of
-    /// grants gives it none.
+    /// The owner of a token, in APIs that authenticate by token. The token carries its own permissions, and
+    /// the grants file adds none.
     Token,
-    /// The id of an API key. Those of Scaleway's API bring their own rights as well.
+    /// The ID of an API key. Scaleway keys carry their own permissions.
     Key,
-    /// The id of a machine that joined, in the certificate that the cluster gave it.
+    /// The ID of a device, from the certificate that the cluster issued to it.
     Device,
-    /// All machines and keys that have this tag. Nobody is called so: a table of grants names them together.
+    /// All devices and keys with this tag. It appears only in the grants file, never as a caller.
     Tag,
     /// The subject of a token of the configured identity provider.
     Jwt,
-    /// The address that somebody calls from who did not say who he is yet: to log in. A table of grants gives it none.
+    /// The address of an unauthenticated caller that is logging in. The grants file gives it no permissions.
     Address,
-    /// The one caller without a name of a development cluster.
+    /// The anonymous caller of a development cluster.
     Dev,
 }
 
-/// Who calls: a type and a name without control characters, written `type:name`.
+/// A caller's name, written `type:name`. The name has no control characters.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Principal {
     kind: PrincipalKind,
-    /// As it is written, type and name: records and tokens are made of that. Shared: each request has its caller's.
+    /// The written form, as used in audit entries and HMACs. It is shared, because every request clones it.
     text: Arc<str>,
 }
 
-/// Why a principal was refused. The message does not repeat the name.
+/// Why a principal is invalid. The message does not quote the name.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum PrincipalError {
-    /// The type is none that is known.
+    /// The type is unknown.
     #[error(
         "a principal starts with uri:, email:, dns:, cn:, tailscale:, device:, tag:, jwt:, token:, key: or \
          address:, or is dev"
     )]
     UnknownKind,
-    /// There is no name.
+    /// The name is empty.
     #[error("the principal's name is empty")]
     Empty,
-    /// At most 1,024 bytes.
+    /// The name exceeds 1,024 bytes.
     #[error("the principal's name has more than 1024 bytes")]
     TooLong,
-    /// No control characters.
+    /// The name contains a control character.
     #[error("the principal's name contains a control character")]
     ControlCharacter,
-    /// Nobody could have such a tag.
+    /// The name of a `tag:` principal is not a valid tag.
     #[error(transparent)]
     Tag(#[from] NoTag),
 }
@@ -93,8 +94,8 @@ impl Principal {
         }
     }
 
-    /// Refuses names that are empty, longer than 1,024 bytes, or have control characters.
-    /// Of the type `dev` there is only [`Self::dev`].
+    /// Rejects names that are empty, longer than 1,024 bytes, or contain control characters. The only
+    /// principal of type `dev` is [`Self::dev`].
     pub fn new(kind: PrincipalKind, name: impl AsRef<str>) -> Result<Self, PrincipalError> {
         let name = name.as_ref();
         if kind == PrincipalKind::Dev {
@@ -119,7 +120,7 @@ impl Principal {
         Ok(Self::of_kind(kind, name))
     }
 
-    /// Whoever has this tag.
+    /// The principal that stands for all devices and keys with this tag.
     pub fn tagged(tag: &Tag) -> Self {
         Self::of_kind(PrincipalKind::Tag, &tag.as_str()[Tag::PREFIX.len()..])
     }
@@ -131,17 +132,17 @@ impl Principal {
         }
     }
 
-    /// Its type.
+    /// The type.
     pub fn kind(&self) -> PrincipalKind {
         self.kind
     }
 
-    /// Its name, without the type.
+    /// The name without the type.
     pub fn name(&self) -> &str {
         self.text.split_once(':').map_or("", |(_, name)| name)
     }
 
-    /// As it is written.
+    /// The written form, `type:name`.
     pub fn as_str(&self) -> &str {
         &self.text
     }

@@ -1,7 +1,6 @@
 //! Keeps the names of secrets out of error messages.
 
-/// A parser's message without what it quotes of the text: all from the first to the last quotation
-/// mark.
+/// Redacts the input that a parser's message quotes: everything from the first to the last quotation mark.
 pub fn without_quoted(message: &str) -> String {
     let is_mark = |c: char| matches!(c, '"' | '`' | '\'');
     match (message.find(is_mark), message.rfind(is_mark)) {

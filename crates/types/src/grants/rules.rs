@@ -1,10 +1,12 @@
-//! Rules of actions and secret patterns, in the JSON form of setec's `acl` (`action`, `secret`).
+//! Evaluates grants: rules of actions and secret name patterns, in the form of setec's `acl` (`action`,
+//! `secret`).
 //!
-//! In addition to setec's two keys, a rule may name a `namespace` and either a `store` or a `mount` (`scope.rs`). A rule
-//! that names a mount by its path matches nothing until the path has been resolved for the request.
+//! In addition to setec's two keys, a rule may name a `namespace` and either a `store` or a `mount`
+//! (`scope.rs`). A rule that names a mount by its path matches nothing until the path has been resolved for
+//! the request.
 //!
-//! `audit` and `operate` are about the whole cluster. A rule grants them only if it names no secret
-//! pattern, or the pattern `*`: beside a narrower pattern they would promise a limit that is not there.
+//! `audit` and `operate` are cluster-wide. A rule grants them only if it has no pattern or the pattern `*`,
+//! because a narrower pattern would suggest a limit that is not enforced.
 
 use super::{
     Action,
@@ -31,14 +33,14 @@ pub struct Grants {
     mounts: BTreeMap<MountPath, StorePath>,
 }
 
-/// On which secrets of a store something is allowed.
+/// The secrets of a store on which an action is allowed.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Reach {
-    /// On all.
+    /// All secrets.
     All,
-    /// On those whose names begin with this, which ends in a `/`.
+    /// The secrets whose names start with this prefix, which ends in `/`.
     Below(String),
-    /// On some, or none: each is to be asked for.
+    /// Some or none. Each secret must be checked individually.
     Some,
 }
 
@@ -50,12 +52,13 @@ impl Grants {
         }
     }
 
-    /// No rights.
+    /// No permissions.
     pub fn none() -> Self {
         Self::default()
     }
 
-    /// Every right in every store and over the cluster: what `dev` has, and those whom an API judges by rules of its own.
+    /// Every permission in every store and on the cluster. For `dev`, and for callers that an API authorizes
+    /// by its own rules.
     pub fn all() -> Self {
         Self::of(vec![Grant {
             actions: Action::ALL.to_vec(),
@@ -64,7 +67,8 @@ impl Grants {
         }])
     }
 
-    /// These, and every right on every secret in every store: what those have whom somebody else judges by the secret.
+    /// These grants plus every action on every secret in every store. For callers whose access to secrets a
+    /// policy decision point authorizes.
     pub fn with_every_secret(&self) -> Self {
         let about_secrets = |action: &Action| !action.is_about_the_cluster();
         let mut grants = self.rules.to_vec();
@@ -76,7 +80,7 @@ impl Grants {
         Self::of(grants)
     }
 
-    /// What any of several allows.
+    /// The union of several grants.
     pub fn together<'a>(several: impl IntoIterator<Item = &'a Self>) -> Self {
         Self::of(
             several
@@ -87,8 +91,8 @@ impl Grants {
         )
     }
 
-    /// From the values of Tailscale's capability `tailscale.com/cap/secrets`, each a rule in JSON, and which of them
-    /// were left out. Actions that we do not know grant nothing, as in setec.
+    /// Builds grants from the JSON values of Tailscale's capability `tailscale.com/cap/secrets`, and returns
+    /// the skipped rules too. As in setec, unknown actions grant nothing.
     pub fn from_capability<'a>(values: impl IntoIterator<Item = &'a str>) -> (Self, Vec<UnusableRule>) {
         let (mut grants, mut unusable) = (Vec::new(), Vec::new());
         for (value, position) in values.into_iter().zip(1..) {
@@ -109,14 +113,13 @@ impl Grants {
         (Self::of(grants), unusable)
     }
 
-    /// From rules as the configuration writes them. Unknown actions and rights that a pattern would
-    /// seem to limit are errors.
+    /// Builds grants from the grants file's rules. Rejects unknown actions, and cluster-wide actions next to
+    /// a narrow pattern.
     pub fn from_written(written: &[WrittenGrant]) -> Result<Self, GrantError> {
         Self::build(written, Strictness::Refuse)
     }
 
-    /// Whether an action on this secret is allowed. Never for `audit` and `operate`, which are not
-    /// about a secret.
+    /// Whether an action on this secret is allowed. Always false for `audit` and `operate`.
     pub fn allows(&self, action: Action, name: &FullName) -> bool {
         !action.is_about_the_cluster()
             && self.rules.iter().any(|grant| {
@@ -129,7 +132,7 @@ impl Grants {
             })
     }
 
-    /// On which secrets of a store an action is allowed, where that is easily said.
+    /// The secrets of a store on which an action is allowed, if that has a simple form.
     pub fn reach(&self, action: Action, store: &StorePath) -> Reach {
         let is_about = |grant: &&Grant| {
             grant.actions.contains(&action) && self.applies(grant, &store.namespace, &store.store)
@@ -163,7 +166,7 @@ impl Grants {
         grants.any(|grant| self.applies(grant, &store.namespace, &store.store) && is_about_secrets(grant))
     }
 
-    /// Whether `audit` or `operate` is allowed. Never for other actions.
+    /// Whether `audit` or `operate` is allowed. Always false for other actions.
     pub fn allows_cluster(&self, action: Action) -> bool {
         action.is_about_the_cluster()
             && self
@@ -172,7 +175,7 @@ impl Grants {
                 .any(|grant| grant.actions.contains(&action) && !grant.is_limited())
     }
 
-    /// Whether every action is allowed on every secret of setec's store.
+    /// Whether every action is allowed on every secret of the default mount.
     pub fn allows_every_secret(&self) -> bool {
         let about_secrets = Action::ALL.into_iter();
         let about_secrets: Vec<_> = about_secrets
@@ -181,7 +184,7 @@ impl Grants {
         self.allow_on_every_secret(&about_secrets)
     }
 
-    /// Whether these actions are allowed on every secret of setec's store.
+    /// Whether these actions are allowed on every secret of the default mount.
     pub fn allow_on_every_secret(&self, actions: &[Action]) -> bool {
         self.allow_on_whole_store(actions, &StorePath::setec())
     }

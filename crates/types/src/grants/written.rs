@@ -24,16 +24,16 @@ pub struct WrittenGrant {
     pub mount: Option<String>,
 }
 
-/// Why a rule was refused.
+/// Why a rule is invalid.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum GrantError {
-    /// Not the form of a rule.
+    /// The rule has the wrong form.
     #[error("malformed grant: {0}")]
     Malformed(String),
-    /// An action that is not known. It is not repeated: it may be a secret's name in the wrong place.
+    /// An action is unknown. It is not quoted, because it may be a misplaced secret name.
     #[error("unknown action; known are {}", Action::ALL.map(Action::as_str).join(", "))]
     UnknownAction,
-    /// `audit` or `operate` beside a pattern that would seem to limit it.
+    /// The rule has `audit` or `operate` and a pattern that would seem to limit it.
     #[error("audit and operate are about the whole cluster: grant them in a rule without `secret`")]
     LimitedClusterAction,
     /// Too many rules, actions or patterns.
@@ -41,5 +41,5 @@ pub enum GrantError {
     TooMany,
 }
 
-/// The most rules of a caller, and actions or patterns of a rule.
+/// The maximum number of rules per caller, and of actions or patterns per rule.
 pub(super) const LIMIT: usize = 1000;

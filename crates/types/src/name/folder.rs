@@ -1,31 +1,32 @@
-//! Names as paths, in APIs that keep a secret's folder and its name apart: path `/a/b` and name `c` are the name `a/b/c`.
-//! Not every name can be said so, for a `/` has no meaning of its own elsewhere.
+//! Converts between secret names and directory paths, for APIs that keep the two apart: the path `/a/b` and
+//! the name `c` are the secret `a/b/c`. Not every secret name can be split this way, because `/` is an
+//! ordinary character in other APIs.
 
 use super::{NameError, Pattern, SecretName};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// A folder of names, written `/a/b`; the uppermost is `/`.
+/// A directory of secrets, written `/a/b`. The root is `/`.
 #[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(into = "String", try_from = "String")]
 pub struct Folder {
-    /// What the names in it begin with: nothing, or parts with a slash after each.
+    /// The prefix of the names in it: empty, or segments that each end in a slash.
     prefix: String,
 }
 
-/// What cannot be said of a secret: its path or its name. The messages, which are for callers, do not repeat it.
+/// An invalid path or name. The messages are sent to callers and do not quote it.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Unsayable {
-    /// As a path.
+    /// The path is invalid.
     #[error("{0}")]
     Path(String),
-    /// As a name.
+    /// The name is invalid.
     #[error("{0}")]
     Name(String),
 }
 
 impl Folder {
-    /// Reads a path. A slash at its end says nothing, and an empty one is the uppermost folder.
+    /// Parses a path. A trailing slash is ignored, and the empty path is the root.
     pub fn new(path: &str) -> Result<Self, Unsayable> {
         let path = path.strip_suffix('/').unwrap_or(path);
         let Some(parts) = path.strip_prefix('/') else {
@@ -45,7 +46,7 @@ impl Folder {
         })
     }
 
-    /// The secret of this name in it.
+    /// The full name of the secret `name` in this directory.
     pub fn secret(&self, name: &str) -> Result<SecretName, Unsayable> {
         if name.contains('/') {
             let reason = "a name has no slash; folders are said in the path";
@@ -59,7 +60,7 @@ impl Folder {
         SecretName::new(format!("{}{name}", self.prefix)).map_err(said)
     }
 
-    /// In which folder a secret lies, and its name there. `None`: that cannot be said.
+    /// Splits a secret name into its directory and last segment. `None` if a segment is empty, `.` or `..`.
     pub fn of(secret: &SecretName) -> Option<(Self, &str)> {
         let (folder, name) = match secret.as_str().rsplit_once('/') {
             Some((folder, name)) => (Some(folder), name),
@@ -70,12 +71,12 @@ impl Folder {
         is_said.then_some((Self { prefix }, name))
     }
 
-    /// What the names of all secrets in it and below it begin with: nothing, or `a/b/`.
+    /// The prefix of all names in and below this directory, such as `a/b/`. Empty for the root.
     pub fn prefix(&self) -> &str {
         &self.prefix
     }
 
-    /// The pattern of those names. `None`: it would match others as well.
+    /// The grant pattern for those names. `None` if the path contains `*`, which would match other names too.
     pub fn pattern(&self) -> Option<Pattern> {
         let is_plain = !self.prefix.contains(Pattern::EVERYTHING);
         is_plain.then(|| Pattern::new(format!("{}{}", self.prefix, Pattern::EVERYTHING)))
@@ -86,7 +87,7 @@ fn is_part(part: &str) -> bool {
     !matches!(part, "" | "." | "..")
 }
 
-/// The rules of names hold for paths, which are not called so.
+/// Rewords a name error for a path, which follows the same rules.
 fn of_path(error: NameError) -> String {
     error.to_string().replace("secret name", "path")
 }
@@ -97,7 +98,7 @@ impl fmt::Display for Folder {
     }
 }
 
-/// As of a name.
+/// Hides the path, as `Debug` does for names.
 impl fmt::Debug for Folder {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Folder(…)")

@@ -1,8 +1,10 @@
-//! Characters that nobody sees, or that change how others are shown: with them two names look alike.
+//! Detects Unicode format characters. They are invisible or change how others are displayed, so they can make
+//! two names look alike.
 
 use icu_properties::{CodePointMapData, props::GeneralCategory};
 
-/// Whether it is of Unicode's categories Cf, Zl or Zp, such as a zero-width space or a change of direction.
+/// Whether a character is in the Unicode category Cf, Zl or Zp, such as a zero-width space or a direction
+/// mark.
 pub fn is_format_character(character: char) -> bool {
     !character.is_ascii()
         && matches!(
@@ -11,8 +13,8 @@ pub fn is_format_character(character: char) -> bool {
         )
 }
 
-/// A format character that words do not need. Persian and Indic words, and many emoji, need joiners between their
-/// characters; beside ASCII a joiner only makes a name look like another.
+/// The first format character that the name does not need. Persian and Indic words and many emoji need
+/// joiners, but next to ASCII a joiner only disguises a name.
 pub(super) fn needless_format_character(name: &str) -> Option<char> {
     const JOINERS: [char; 2] = ['\u{200c}', '\u{200d}'];
     let joins = |character: Option<char>| {

@@ -1,72 +1,74 @@
-//! Names and their rules.
+//! The validated names of secrets, stores and namespaces.
 
 use super::format_character::needless_format_character;
 use serde::{Deserialize, Serialize};
 use std::{borrow::Borrow, fmt, sync::Arc};
 
-/// Why a name was refused. The message never repeats the name.
+/// Why a name is invalid. The message never quotes the name.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum NameError {
-    /// A name has at least one byte.
+    /// The name is empty.
     #[error("the {what} is empty")]
     Empty { what: &'static str },
-    /// A name has at most 1,024 bytes.
+    /// The name exceeds 1,024 bytes.
     #[error("the {what} has {size_bytes} bytes; at most {limit_bytes} are allowed", limit_bytes = LIMIT_BYTES)]
     TooLong { what: &'static str, size_bytes: usize },
-    /// A name has no control characters (Unicode category Cc).
+    /// The name contains a control character (Unicode category Cc).
     #[error("the {what} contains a control character")]
     ControlCharacter { what: &'static str },
-    /// A new name has no characters that nobody sees, or that change how others are shown.
+    /// A new name contains a character that is invisible or changes how others are displayed.
     #[error(
         "the {what} contains an invisible character, or one that changes how others are shown; no new name may"
     )]
     FormatCharacter { what: &'static str },
-    /// A namespace is a path of non-empty parts.
+    /// A namespace path has an empty segment.
     #[error("the namespace has an empty part")]
     EmptyPart,
 }
 
-/// The longest name, in bytes of UTF-8.
+/// The maximum length of a name, in bytes of UTF-8.
 const LIMIT_BYTES: usize = 1024;
 
-/// A secret's name within its store: non-empty UTF-8 of at most 1,024 bytes, no control characters; of a new secret also
-/// no format characters but joiners within words ([`FullName::check_new`]).
-/// `/` has no meaning of its own. Clones share its bytes: the index holds each name twice.
+/// A secret's name within its store: 1 to 1,024 bytes of UTF-8 without control characters. A new secret's
+/// name also has no format characters, except joiners within words ([`FullName::check_new`]). `/` is an
+/// ordinary character.
+///
+/// Clones share their bytes, because the index holds each name twice.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SecretName(Arc<str>);
 
-/// A store's name within its namespace; the rules of [`SecretName`].
+/// A store's name within its namespace. It follows the rules of [`SecretName`].
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(into = "String", try_from = "String")]
 pub struct StoreName(String);
 
-/// A namespace's path: parts joined by `/`, none of them empty; the root is the empty path.
+/// A namespace's path: non-empty segments joined by `/`. The root is the empty path.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(into = "String", try_from = "String")]
 pub struct NamespacePath(String);
 
-/// A whole store.
+/// A store, identified by namespace and name.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct StorePath {
-    /// Where the store lies.
+    /// The store's namespace.
     pub namespace: NamespacePath,
-    /// Its name there.
+    /// The store's name in that namespace.
     pub store: StoreName,
 }
 
-/// Where a secret lies, in clear. Ordered by namespace, store, then name, each by bytes.
+/// A secret's full path in plaintext. Ordered bytewise by namespace, store and name.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct FullName {
-    /// Where the store lies.
+    /// The namespace.
     pub namespace: NamespacePath,
-    /// The store within it.
+    /// The store in that namespace.
     pub store: StoreName,
-    /// The secret within that.
+    /// The secret's name in that store.
     pub name: SecretName,
 }
 
 impl SecretName {
-    /// Refuses what breaks the rules.
+    /// Validates a name.
     pub fn new(name: impl Into<String>) -> Result<Self, NameError> {
         checked("secret name", name.into()).map(|name| Self(name.into()))
     }
@@ -85,10 +87,10 @@ impl Borrow<str> for SecretName {
 }
 
 impl StoreName {
-    /// The store of setec's names.
+    /// The store name of the default mount, which the setec API uses.
     pub const SETEC: &str = "secret";
 
-    /// Refuses what breaks the rules.
+    /// Validates a name.
     pub fn new(name: impl Into<String>) -> Result<Self, NameError> {
         checked("store name", name.into()).map(Self)
     }
@@ -105,7 +107,7 @@ impl NamespacePath {
         Self(String::new())
     }
 
-    /// Refuses what breaks the rules. The empty path is the root.
+    /// Validates a path. The empty path is the root.
     pub fn new(path: impl Into<String>) -> Result<Self, NameError> {
         let path = path.into();
         if path.is_empty() {
@@ -124,7 +126,7 @@ impl NamespacePath {
 }
 
 impl StorePath {
-    /// Where setec's names live: the root namespace, store `secret`.
+    /// The default mount: the store `secret` in the root namespace.
     pub fn setec() -> Self {
         Self {
             namespace: NamespacePath::root(),
@@ -132,7 +134,7 @@ impl StorePath {
         }
     }
 
-    /// A name in this store.
+    /// The full name of a secret in this store.
     pub fn secret(&self, name: SecretName) -> FullName {
         FullName {
             namespace: self.namespace.clone(),
@@ -141,7 +143,7 @@ impl StorePath {
         }
     }
 
-    /// As records and events tell it beside a secret's name. Setec's names stand alone.
+    /// The `store` field of audit entries and events. `None` for the default mount.
     pub fn told(&self) -> Option<String> {
         let (namespace, store) = (self.namespace.as_str(), self.store.as_str());
         match namespace {
@@ -151,7 +153,7 @@ impl StorePath {
         }
     }
 
-    /// Reads what [`Self::told`] wrote.
+    /// Parses the result of [`Self::told`].
     pub fn of_told(told: &str) -> Result<Self, NameError> {
         let (namespace, store) = told.rsplit_once('/').unwrap_or(("", told));
         Ok(Self {
@@ -160,14 +162,14 @@ impl StorePath {
         })
     }
 
-    /// Whether a name lies in this store.
+    /// Whether a secret is in this store.
     pub fn contains(&self, name: &FullName) -> bool {
         name.namespace == self.namespace && name.store == self.store
     }
 }
 
 impl FullName {
-    /// The place of one of setec's names.
+    /// The full name of a secret in the default mount.
     pub fn setec(name: impl Into<String>) -> Result<Self, NameError> {
         let StorePath { namespace, store } = StorePath::setec();
         Ok(Self {
@@ -177,7 +179,7 @@ impl FullName {
         })
     }
 
-    /// Whether a secret may be given this name. Earlier versions gave more, and what has one keeps it.
+    /// Checks the stricter rules for a new secret's name. Existing secrets keep names that break them.
     pub fn check_new(&self) -> Result<(), NameError> {
         let parts = [
             ("namespace", self.namespace.as_str()),
@@ -193,7 +195,7 @@ impl FullName {
         }
     }
 
-    /// The store that it lies in.
+    /// The secret's store.
     pub fn store_path(&self) -> StorePath {
         StorePath {
             namespace: self.namespace.clone(),
@@ -288,7 +290,7 @@ mod tests {
             "prod/\u{202e}drowssap",
             "a\u{2028}b",
             "\u{feff}a",
-            // Joiners that join nothing, or nothing that needs it.
+            // Joiners that join nothing, or characters that do not need them.
             "pass\u{200d}word",
             "a\u{200c}é",
             "é\u{200c}",

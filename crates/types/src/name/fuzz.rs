@@ -1,9 +1,9 @@
-//! Any text as a name, and as a pattern on a name.
+//! Fuzz tests of name validation and pattern matching.
 
 use super::{FullName, NameError, NamespacePath, Pattern, SecretName, StoreName};
 use conclave_fuzz::{explore, in_bounded_memory};
 
-/// The longest name, as the documentation has it.
+/// The documented maximum length of a name.
 const LIMIT_BYTES: usize = 1024;
 
 #[test]
@@ -60,13 +60,13 @@ fn patterns() {
     });
 }
 
-/// A line break can be in no name, and parts the two.
+/// Splits the input at a line break, which no name can contain.
 fn pattern_and_name(input: &[u8]) -> Option<(&str, &str)> {
     std::str::from_utf8(input).ok()?.split_once('\n')
 }
 
-/// The definition itself, for all beginnings of the name: `reached[n]` says whether the pattern so far
-/// matches the first `n` characters.
+/// The reference matcher, by dynamic programming: `reached[n]` says whether the pattern so far matches the
+/// name's first `n` characters.
 fn matches_by_the_definition(pattern: &str, name: &str) -> bool {
     let name: Vec<char> = name.chars().collect();
     let mut reached = vec![false; name.len() + 1];

@@ -1,4 +1,4 @@
-//! Names that people take for others.
+//! Detects names that a reader could mistake for others (homographs).
 
 use super::format_character::{is_format_character, needless_format_character};
 use icu_properties::{
@@ -7,9 +7,9 @@ use icu_properties::{
 };
 use std::mem;
 
-/// The character by which a name is not what it looks like: one that nobody sees, a space that is none or stands at an
-/// end, or a letter of another alphabet in a word with Latin ones, as a Cyrillic U+043E in `operator`. (A word that is of
-/// another alphabet throughout has none.)
+/// The character that makes a name misleading, if any: an invisible character, unusual white space, a leading
+/// or trailing space, or a look-alike from another script in a Latin word, such as Cyrillic U+043E in
+/// `operator`. A word entirely in another script is not misleading.
 pub fn misleading_character(name: &str) -> Option<char> {
     let at_the_ends = [name.chars().next(), name.chars().next_back()];
     let blank = at_the_ends.into_iter().flatten().find(|end| *end == ' ');
@@ -20,7 +20,8 @@ pub fn misleading_character(name: &str) -> Option<char> {
         .or_else(|| words.find_map(stranger_among_latin_letters))
 }
 
-/// Some choose another form of the character before them: of an emoji, not of ASCII.
+/// Finds other invisible characters and unusual white space. A variation selector is legitimate after an
+/// emoji, but not after ASCII.
 fn other_unseen_character(name: &str) -> Option<char> {
     let ignored = CodePointSetData::new::<DefaultIgnorableCodePoint>();
     let mut before = ' ';

@@ -1,8 +1,8 @@
-//! How secrets are named in clear, before the edge turns names into tokens.
+//! Plaintext names of secrets, before the API layer turns them into name keys. Also patterns, tags and UUIDs.
 //!
-//! A full name is (namespace, store, name). setec's names live in the root namespace, store
-//! `secret`, byte for byte. Parse, don't validate: whoever holds one of these types holds a name
-//! that keeps the rules. `Debug` shows no name, so that none reaches a log by accident.
+//! A full name is (namespace, store, name). The setec API's names map unchanged to the store `secret` in the
+//! root namespace. These types can hold only valid names. Their `Debug` output hides the name, so that none
+//! is logged by accident.
 
 mod folder;
 mod format_character;

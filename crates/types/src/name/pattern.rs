@@ -1,6 +1,6 @@
-//! Patterns of grants, as setec's: `*` matches any run of characters, `/` included; everything else
-//! matches itself. Matching takes time linear in the name for each `*`-free piece of the pattern, and
-//! never backtracks, so that no pattern can be made expensive.
+//! The name patterns of grants, as in setec: `*` matches any run of characters including `/`, and everything
+//! else matches itself. Matching never backtracks and is linear in the name for each literal piece, so no
+//! pattern is expensive.
 
 use std::fmt;
 
@@ -38,7 +38,7 @@ pub fn matches_glob(glob: &str, text: &str) -> bool {
     let Some(last) = pieces.next_back() else {
         return rest.is_empty();
     };
-    // Between two stars the leftmost occurrence is as good as any: it leaves the most behind it.
+    // Between two stars the leftmost match is always safe, because it leaves the most text for the rest.
     for piece in pieces {
         let Some(at) = rest.find(piece) else { return false };
         rest = &rest[at + piece.len()..];

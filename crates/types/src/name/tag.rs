@@ -1,19 +1,19 @@
-//! Tags of machines and of the keys that enrol them: `tag:ci`. Grants name them.
+//! Tags of devices and keys, such as `tag:ci`. Grants can refer to them.
 
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeSet, fmt, str::FromStr, sync::Arc};
 
-/// A tag, as it is written: `tag:`, a letter, then letters, digits and hyphens.
+/// A tag: `tag:`, a letter, and then letters, digits and hyphens.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 #[serde(into = "String", try_from = "String")]
 pub struct Tag(Arc<str>);
 
-/// Tags, each once, in their order.
+/// A sorted set of tags.
 #[derive(Clone, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
 #[serde(try_from = "Vec<Tag>")]
 pub struct Tags(BTreeSet<Tag>);
 
-/// A text is no tag. The message does not repeat it.
+/// An invalid tag. The message does not quote it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error(
     "a tag is `tag:`, a letter, and then letters, digits and hyphens: {} characters after the colon at most",
@@ -21,28 +21,28 @@ pub struct Tags(BTreeSet<Tag>);
 )]
 pub struct NoTag;
 
-/// There are more than one may have.
+/// There are more than [`Tags::MAX`] tags.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("at most {} tags are possible", Tags::MAX)]
 pub struct TooManyTags;
 
 impl Tag {
-    /// What every tag begins with.
+    /// The prefix of every tag.
     pub const PREFIX: &str = "tag:";
-    /// So many characters follow at most.
+    /// The maximum length after the prefix.
     pub const NAME_MAX: usize = 63;
 
-    /// As it is written.
+    /// The tag with its prefix.
     pub fn as_str(&self) -> &str {
         &self.0
     }
 }
 
 impl Tags {
-    /// So many one machine or key has at most.
+    /// The maximum number of tags of one device or key.
     pub const MAX: usize = 32;
 
-    /// These tags. One that stands twice counts once.
+    /// Builds a set. Duplicates count once.
     pub fn new(tags: impl IntoIterator<Item = Tag>) -> Result<Self, TooManyTags> {
         let tags: BTreeSet<Tag> = tags.into_iter().take(Self::MAX * Self::MAX).collect();
         if tags.len() > Self::MAX {
@@ -51,22 +51,22 @@ impl Tags {
         Ok(Self(tags))
     }
 
-    /// In their order.
+    /// The tags in sorted order.
     pub fn iter(&self) -> impl ExactSizeIterator<Item = &Tag> {
         self.0.iter()
     }
 
-    /// Whether there is none.
+    /// Whether the set is empty.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// Whether this is one of them.
+    /// Whether the set contains `tag`.
     pub fn contains(&self, tag: &Tag) -> bool {
         self.0.contains(tag)
     }
 
-    /// Whether the others have all of them.
+    /// Whether this is a subset of `others`.
     pub fn is_within(&self, others: &Self) -> bool {
         self.0.is_subset(&others.0)
     }

@@ -1,42 +1,42 @@
-//! Ids of 128 bits, written as 32 hexadecimal digits in groups.
+//! UUIDs in their hyphenated form.
 
 use serde::{Deserialize, Serialize};
 use std::{fmt, str::FromStr};
 
-/// An id of 128 bits.
+/// A 128-bit UUID.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 #[serde(into = "String", try_from = "String")]
 pub struct Uuid([u8; 16]);
 
-/// A text is none. The message does not repeat it.
+/// An invalid UUID. The message does not quote it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("a UUID has 32 hexadecimal digits: 8-4-4-4-12")]
 pub struct NoUuid;
 
 impl Uuid {
-    /// How many characters one has.
+    /// The length of the text form.
     pub const LENGTH: usize = 36;
-    /// How many digits stand in each group.
+    /// The number of digits in each group.
     const GROUPS: [usize; 5] = [8, 4, 4, 4, 12];
 
-    /// The id with these bytes.
+    /// The UUID with these bytes.
     pub const fn from_bytes(bytes: [u8; 16]) -> Self {
         Self(bytes)
     }
 
-    /// The random id (version 4) that is made of these random bytes: it keeps 122 of their bits.
+    /// A version 4 UUID from random bytes, of which it keeps 122 bits.
     pub const fn of_random(mut bytes: [u8; 16]) -> Self {
         bytes[6] = bytes[6] & 0x0f | 0x40;
         bytes[8] = bytes[8] & 0x3f | 0x80;
         Self(bytes)
     }
 
-    /// Its bytes.
+    /// The UUID's bytes.
     pub const fn bytes(self) -> [u8; 16] {
         self.0
     }
 
-    /// Whether a text has the form of one, in digits of either case.
+    /// Whether the text is a UUID, in either case.
     pub fn is_one(text: &[u8]) -> bool {
         let mut groups = text.split(|byte| *byte == b'-');
         let fits = Self::GROUPS.iter().all(|digits| {

@@ -1,4 +1,4 @@
-//! Any bytes as a value, as an object, and as a patch of one.
+//! Fuzz tests of the object parser, the conversion of values, and merge patches.
 
 use super::{Object, ObjectError};
 use crate::plaintext::Plaintext;
@@ -26,7 +26,7 @@ fn values() {
                     Some(plainly)
                 );
             }
-            // Numbers that a float has no room for are numbers all the same.
+            // A number that overflows a float is still valid JSON.
             (Ok(_), Err(error)) => assert!(error.to_string().contains("out of range")),
             (Err(ObjectError::DuplicateKey { .. }), _) | (Err(_), Err(_)) => {}
             (Err(error), Ok(_)) => panic!("{error}"),
@@ -41,7 +41,7 @@ fn values() {
     });
 }
 
-/// An object and a patch, a line each.
+/// The input is an object on one line and a patch on the next.
 #[test]
 fn patches() {
     let seeds = [
@@ -55,7 +55,7 @@ fn patches() {
             return;
         };
         let patched = object.patched(&patch);
-        // What comes out is as strict as what went in, and a patch is done once.
+        // The result is a strict object too, and applying the patch again changes nothing.
         let again = Object::parse(patched.as_str().as_bytes()).expect("an object");
         assert_eq!(again.patched(&patch).as_str(), patched.as_str());
         let parse = |object: &Object| serde_json::from_str::<Value>(object.as_str()).ok();
@@ -68,7 +68,7 @@ fn patches() {
     });
 }
 
-/// As the RFC writes it down.
+/// The reference algorithm of RFC 7396.
 fn merge(target: &mut Value, patch: &Value) {
     let Value::Object(patch) = patch else {
         *target = patch.clone();

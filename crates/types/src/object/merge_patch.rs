@@ -3,7 +3,7 @@
 use super::tree::{NULL, Node};
 use std::collections::HashMap;
 
-/// What a patch makes of a value. What stays keeps its order; what is new follows it.
+/// Applies a patch to a value. Existing fields keep their order, and new ones follow them.
 pub(super) fn merged<'a>(present: Node<'a>, patch: Node<'a>) -> Node<'a> {
     let Node::Object(changes) = patch else {
         return patch;
@@ -44,7 +44,7 @@ mod tests {
         object.patched(&patch).as_str().to_owned()
     }
 
-    /// The examples of the RFC's appendix that are about objects, and some of ours.
+    /// The object examples from the RFC's appendix, and some more.
     #[test]
     fn patches_merge() {
         for (object, patch, result) in [

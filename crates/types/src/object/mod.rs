@@ -1,13 +1,14 @@
-//! A secret's value as an object with fields, for APIs whose users know nothing else.
+//! Presents a secret's value as a JSON object, for the APIs that handle only objects.
 //!
-//! | bytes                        | object                         |
-//! |------------------------------|--------------------------------|
-//! | one strict JSON object       | that object                    |
-//! | other UTF-8 text             | `{"value": "the text"}`        |
-//! | anything else                | `{"value_base64": "the bytes"}`|
+//! | bytes | object |
+//! |---|---|
+//! | one strict JSON object | that object |
+//! | other UTF-8 text | `{"value": "the text"}` |
+//! | anything else | `{"value_base64": "the bytes"}` |
 //!
-//! Writing inverts it: whoever writes `{"value": "hunter2"}` stores `hunter2`. So what one API writes is what another
-//! one reads. An object is kept as the text that came, without white space: no number is rounded, no key moves.
+//! Writing inverts this: `{"value": "hunter2"}` stores `hunter2`, so each API reads what another wrote. An
+//! object is stored as its original text without white space, so numbers are not rounded and keys keep their
+//! order.
 
 #[cfg(test)]
 mod fuzz;
@@ -22,29 +23,29 @@ use std::collections::BTreeMap;
 use tree::Node;
 use zeroize::Zeroizing;
 
-/// A strict JSON object: UTF-8, no key twice, nothing after it, nested within bounds. Its text has no white space
-/// outside of strings.
+/// A strict JSON object: UTF-8, without duplicate keys or trailing data, and of bounded depth. Its text has
+/// no white space outside strings.
 pub struct Object(Zeroizing<Vec<u8>>);
 
-/// Why a text is no such object. No message repeats anything of it.
+/// Why a text is not a strict JSON object. No message quotes the text.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum ObjectError {
-    /// Nothing, or nothing but white space.
+    /// The text is empty or only white space.
     #[error("it is empty")]
     Empty,
-    /// Not UTF-8.
+    /// The text is not UTF-8.
     #[error("it is not UTF-8")]
     NotText,
-    /// JSON, but no object.
+    /// The text is JSON but not an object.
     #[error("it is not an object")]
     NotAnObject,
-    /// Not JSON, or something after it.
+    /// The text is not JSON, or has trailing data.
     #[error("malformed JSON at byte {at}")]
     Malformed { at: usize },
-    /// Programs do not agree on which of the two counts.
+    /// A key occurs twice. Parsers disagree on which one wins.
     #[error("an object has the same key twice, at byte {at}")]
     DuplicateKey { at: usize },
-    /// Too deep.
+    /// The nesting is too deep.
     #[error("it is nested more than {limit} levels deep")]
     TooDeep { limit: usize },
     /// Too many values, counted at every depth.
@@ -52,25 +53,26 @@ pub enum ObjectError {
     TooManyValues { limit: usize },
 }
 
-/// What a JSON string means; `None` for any other value's text.
+/// Decodes a raw JSON string. `None` for any other kind of value.
 pub fn text_of(value: &str) -> Option<Zeroizing<String>> {
     string::unquoted(value)
 }
 
-/// The field that stands for a whole value that is text.
+/// The field that wraps a value that is text.
 const TEXT: &str = "value";
-/// The field that stands for a whole value that is no text.
+/// The field that wraps a binary value.
 const BASE64: &str = "value_base64";
-/// How deep objects and lists may be nested in a value.
+/// The maximum nesting depth of a value.
 const DEPTH_MAX: usize = 128;
 
 impl Object {
-    /// Reads a text.
+    /// Parses an object.
     pub fn parse(text: &[u8]) -> Result<Self, ObjectError> {
         Self::parse_limited(0, usize::MAX, text)
     }
 
-    /// Reads a text in which a value lies so many levels deep.
+    /// Parses an envelope that contains a secret's value `levels` deep. The depth limit is raised by that
+    /// much.
     pub fn parse_around(levels: usize, text: &[u8]) -> Result<Self, ObjectError> {
         Self::parse_limited(levels, usize::MAX, text)
     }
@@ -119,7 +121,7 @@ impl Object {
         Self::parse_around(1, &text)
     }
 
-    /// What a value is for those who know only objects.
+    /// Presents a value as an object, as in the module's table.
     pub fn of_value(value: &Plaintext) -> Self {
         if let Ok(object) = Self::parse(value.as_bytes()) {
             return object;
@@ -152,7 +154,7 @@ impl Object {
         }
     }
 
-    /// The bytes that this object only stands for.
+    /// The bytes that this object wraps, if it is a wrapper.
     fn stands_for(&self) -> Option<Zeroizing<Vec<u8>>> {
         let Node::Object(fields) = self.tree() else {
             return None;
@@ -162,7 +164,7 @@ impl Object {
         };
         let text = string::unquoted(text)?;
         if key.as_str() == TEXT {
-            // An object in a string would be shown as that object.
+            // If the string is itself an object, unwrapping it would read back as that object.
             return Self::parse(text.as_bytes())
                 .is_err()
                 .then(|| Zeroizing::new(text.as_bytes().to_vec()));
@@ -171,7 +173,7 @@ impl Object {
             let mut bytes = Zeroizing::new(vec![0; text.len() / 4 * 3 + 3]);
             let length = STANDARD.decode_slice(text.as_str(), &mut bytes).ok()?;
             bytes.truncate(length);
-            // Text would be shown as text.
+            // If the bytes are UTF-8, unwrapping them would read back as text.
             return std::str::from_utf8(&bytes).is_err().then_some(bytes);
         }
         None
@@ -182,7 +184,7 @@ impl Object {
         Self::written(&merge_patch::merged(self.tree(), patch.tree()))
     }
 
-    /// The same with this text, which is JSON, as a field's value. A new field comes last.
+    /// A copy with the field `name` set to the raw JSON `value`. A new field is appended.
     pub fn with(&self, name: &str, value: &str) -> Self {
         let mut key = Zeroizing::new(Vec::with_capacity(string::quoted_bytes(name)));
         string::quote(name, &mut key);
@@ -200,7 +202,7 @@ impl Object {
         Self::written(&Node::Object(fields))
     }
 
-    /// The same without a field. `None`: it has none of this name.
+    /// A copy without the field `name`. `None` if there is no such field.
     pub fn without(&self, name: &str) -> Option<Self> {
         let Node::Object(mut fields) = self.tree() else {
             return None;
@@ -210,31 +212,31 @@ impl Object {
         Some(Self::written(&Node::Object(fields)))
     }
 
-    /// Its keys, with `null` in place of every value, down to so many levels (`None`: all). What holds nothing, or lies
-    /// deeper, is `null` too.
+    /// A copy with only the keys, down to `levels` deep (`None` for all). Every other value, including an
+    /// empty or deeper object, becomes `null`.
     pub fn keys_alone(&self, levels: Option<usize>) -> Self {
         Self::written(&self.tree().keys_alone(levels.unwrap_or(usize::MAX)))
     }
 
-    /// The text of a field's value.
+    /// A field's raw JSON.
     pub fn field(&self, name: &str) -> Option<&str> {
         let text = self.as_str();
         tree::fields(text).find_map(|(key, value)| (key.as_str() == name).then_some(value))
     }
 
-    /// The field's value as an object of its own.
+    /// A field's value, if it is an object.
     pub fn object_in(&self, name: &str) -> Option<Self> {
         let text = self.field(name)?;
         text.starts_with('{')
             .then(|| Self(Zeroizing::new(text.as_bytes().to_vec())))
     }
 
-    /// The names of its fields, with the text of each value, in their order.
+    /// Each field's name and raw JSON, in order.
     pub fn fields(&self) -> impl Iterator<Item = (Zeroizing<String>, &str)> {
         tree::fields(self.as_str()).map(|(key, value)| (Zeroizing::new(key.as_str().to_owned()), value))
     }
 
-    /// The text.
+    /// The object's JSON text.
     pub fn as_str(&self) -> &str {
         std::str::from_utf8(&self.0).expect("it was made from text")
     }
@@ -395,14 +397,14 @@ mod tests {
     }
 
     proptest! {
-        /// Whoever writes an object reads it again, to the digit.
+        /// An object that is written reads back exactly.
         #[test]
         fn every_object_comes_back(object in object_of(json())) {
             prop_assert_eq!(shown(&stored(&object)), object);
         }
 
-        /// Whoever writes back what was read changes no byte but white space. The one exception are objects that say what
-        /// other bytes are shown as: they become those.
+        /// Writing back what was read changes nothing but white space. The exception is a wrapper object,
+        /// which becomes the bytes that it wraps.
         #[test]
         fn every_value_comes_back(bytes: Vec<u8>, text: String, object in object_of(json())) {
             for value in [bytes.as_slice(), text.as_bytes(), object.as_bytes()] {
@@ -413,7 +415,7 @@ mod tests {
             }
         }
 
-        /// What serde_json takes for an object is one, but for keys that stand twice, and the reverse.
+        /// The parser accepts the same objects as serde_json, except those with duplicate keys.
         #[test]
         fn it_is_json(text in "[{}\\[\\]\":,a1\\-.eE+u\\\\ntrl 0]{0,24}") {
             let ours = Object::parse(text.as_bytes());

@@ -1,10 +1,10 @@
-//! Reads JSON strictly, and leaves out its white space. Each byte is read once.
+//! A strict single-pass JSON scanner that removes white space.
 
 use super::{ObjectError, string};
 use std::collections::HashSet;
 use zeroize::Zeroizing;
 
-/// The text of the one object that a text consists of.
+/// Validates that the text is exactly one object, and returns it without white space.
 pub fn object(text: &str, depth_max: usize, values_max: usize) -> Result<Zeroizing<Vec<u8>>, ObjectError> {
     let mut scanner = Scanner {
         text,
@@ -12,7 +12,8 @@ pub fn object(text: &str, depth_max: usize, values_max: usize) -> Result<Zeroizi
         depth_max,
         values: 0,
         values_max,
-        // Never longer than what came, so that it never moves and leaves no copy behind.
+        // The output is never longer than the input, so the buffer never reallocates and leaves a copy
+        // behind.
         compact: Zeroizing::new(Vec::with_capacity(text.len())),
     };
     scanner.skip_white_space();
@@ -43,7 +44,7 @@ struct Scanner<'a> {
 }
 
 impl<'a> Scanner<'a> {
-    /// One value, which lies in so many others.
+    /// Scans one value at this nesting depth.
     fn value(&mut self, depth: usize) -> Result<(), ObjectError> {
         if self.values == self.values_max {
             return Err(ObjectError::TooManyValues {
@@ -101,7 +102,7 @@ impl<'a> Scanner<'a> {
         }
     }
 
-    /// A string, with its quotes.
+    /// Scans a string and returns it with its quotes.
     fn string(&mut self) -> Result<&'a str, ObjectError> {
         let rest = &self.text[self.at..];
         let length = string::length(rest).ok_or_else(|| self.malformed())?;
@@ -113,12 +114,12 @@ impl<'a> Scanner<'a> {
         Ok(string)
     }
 
-    /// A number, `true`, `false` or `null`.
+    /// Scans a number, `true`, `false` or `null`.
     fn word(&mut self) -> Result<(), ObjectError> {
         let rest = &self.text[self.at..];
         let ends = |byte: u8| !(byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'+' | b'.'));
         let length = rest.bytes().position(ends).unwrap_or(rest.len());
-        // It checks a number's form, and makes none of it.
+        // `IgnoredAny` validates a number's syntax without converting it.
         if serde_json::from_str::<serde::de::IgnoredAny>(&rest[..length]).is_err() {
             return Err(self.malformed());
         }
@@ -144,7 +145,7 @@ impl<'a> Scanner<'a> {
         Ok(())
     }
 
-    /// After white space.
+    /// Skips white space, and consumes `byte` if it comes next.
     fn take_if(&mut self, byte: u8) -> bool {
         self.skip_white_space();
         self.take(byte).is_ok()

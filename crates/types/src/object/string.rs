@@ -1,9 +1,9 @@
-//! JSON's strings, read and written without leaving a copy behind.
+//! Decodes and encodes JSON strings without leaving unzeroized copies.
 
 use std::hash::{Hash, Hasher};
 use zeroize::Zeroizing;
 
-/// How long the string is, quotes included, that a text begins with.
+/// The length, including quotes, of the string at the start of `text`.
 pub(super) fn length(text: &str) -> Option<usize> {
     let mut bytes = text.bytes().enumerate();
     if bytes.next()?.1 != b'"' {
@@ -21,7 +21,7 @@ pub(super) fn length(text: &str) -> Option<usize> {
     None
 }
 
-/// Whether a string, quotes included, has only escapes that there are, and no control characters.
+/// Whether a quoted string has only valid escapes and no control characters.
 pub(super) fn is_well_formed(string: &str) -> bool {
     let mut is_plain = true;
     for byte in string.bytes() {
@@ -34,10 +34,10 @@ pub(super) fn is_well_formed(string: &str) -> bool {
     is_plain || pieces(&string[1..string.len() - 1]).all(|piece| piece.is_some())
 }
 
-/// What a string means. `None`: it is no string.
+/// Decodes a quoted string. `None` if it is not one.
 pub(super) fn unquoted(string: &str) -> Option<Zeroizing<String>> {
     let inner = string.strip_prefix('"')?.strip_suffix('"')?;
-    // What an escape means is never longer than the escape.
+    // A decoded escape is never longer than the escape.
     let mut text = Zeroizing::new(String::with_capacity(inner.len()));
     for piece in pieces(inner) {
         match piece? {
@@ -48,12 +48,12 @@ pub(super) fn unquoted(string: &str) -> Option<Zeroizing<String>> {
     Some(text)
 }
 
-/// Writes a text as a string.
+/// Appends `text` as a quoted string.
 pub(super) fn quote(text: &str, into: &mut Vec<u8>) {
     serde_json::to_writer(into, text).expect("memory takes what is written, and text has a JSON form");
 }
 
-/// How long that string is, at most.
+/// An upper bound on the length of `text` when quoted.
 pub(super) fn quoted_bytes(text: &str) -> usize {
     let escaped = text.bytes().map(|byte| match byte {
         ..0x20 => 6,
@@ -63,14 +63,14 @@ pub(super) fn quoted_bytes(text: &str) -> usize {
     escaped.sum::<usize>() + 2
 }
 
-/// An object's key. Two are equal that mean the same, however they are written.
+/// An object's key. Keys are compared after decoding their escapes.
 pub(super) enum Key<'a> {
     Plain(&'a str),
     Unescaped { raw: &'a str, text: Zeroizing<String> },
 }
 
 impl<'a> Key<'a> {
-    /// Reads a string, quotes included.
+    /// Parses a quoted key.
     pub(super) fn of(raw: &'a str) -> Option<Self> {
         if raw.contains('\\') {
             let text = unquoted(raw)?;
@@ -79,7 +79,7 @@ impl<'a> Key<'a> {
         Some(Self::Plain(raw.strip_prefix('"')?.strip_suffix('"')?))
     }
 
-    /// What it means.
+    /// The decoded key.
     pub(super) fn as_str(&self) -> &str {
         match self {
             Self::Plain(text) => text,
@@ -87,7 +87,7 @@ impl<'a> Key<'a> {
         }
     }
 
-    /// How it came.
+    /// Appends the key as it was written.
     pub(super) fn write(&self, into: &mut Vec<u8>) {
         match self {
             Self::Plain(text) => {
@@ -99,7 +99,7 @@ impl<'a> Key<'a> {
         }
     }
 
-    /// How long that is.
+    /// The number of bytes that [`Self::write`] appends.
     pub(super) fn size_bytes(&self) -> usize {
         match self {
             Self::Plain(text) => text.len() + 2,
@@ -127,7 +127,7 @@ enum Piece<'a> {
     Escaped(char),
 }
 
-/// The pieces of a string without its quotes; `None` for an escape that there is not.
+/// Splits a string's content into literal runs and escapes. Yields `None` for an invalid escape.
 fn pieces(inner: &str) -> impl Iterator<Item = Option<Piece<'_>>> {
     let mut rest = inner;
     std::iter::from_fn(move || {
@@ -145,7 +145,7 @@ fn pieces(inner: &str) -> impl Iterator<Item = Option<Piece<'_>>> {
     })
 }
 
-/// What an escape means, without its backslash, and what comes after it.
+/// Decodes the escape that follows a backslash, and returns the rest of the text too.
 fn unescaped(text: &str) -> Option<(char, &str)> {
     let character = match text.bytes().next()? {
         byte @ (b'"' | b'\\' | b'/') => char::from(byte),
@@ -160,7 +160,7 @@ fn unescaped(text: &str) -> Option<(char, &str)> {
     Some((character, &text[1..]))
 }
 
-/// Four digits, or twice four for what needs two of them.
+/// Decodes the four digits of a `\u` escape, or a surrogate pair.
 fn by_number(text: &str) -> Option<(char, &str)> {
     let (first, after) = unit(text)?;
     if let Some(character) = char::from_u32(first.into()) {

@@ -1,14 +1,14 @@
-//! The objects within an object's text, as a tree whose leaves are pieces of it.
+//! Parses the nested objects of a JSON text into a tree whose leaves borrow from the text.
 
 use super::string::{self, Key};
 
-/// A value: an object taken apart, or the text of anything else.
+/// A JSON value: a parsed object, or the raw text of anything else.
 pub(super) enum Node<'a> {
     Object(Vec<(Key<'a>, Node<'a>)>),
     Other(&'a str),
 }
 
-/// The fields of an object, each with its value's text. The text has no white space, and is JSON.
+/// The keys and raw values of an object. The text must be valid JSON without white space.
 pub(super) fn fields(object: &str) -> impl Iterator<Item = (Key<'_>, &str)> {
     let mut rest = &object[1..];
     std::iter::from_fn(move || {
@@ -20,7 +20,7 @@ pub(super) fn fields(object: &str) -> impl Iterator<Item = (Key<'_>, &str)> {
     })
 }
 
-/// How long the value is that a text begins with.
+/// The length of the value at the start of `text`.
 fn length(text: &str) -> usize {
     let (mut at, mut depth) = (0, 0_usize);
     while let Some(byte) = text.as_bytes().get(at) {
@@ -40,13 +40,14 @@ fn length(text: &str) -> usize {
 }
 
 impl<'a> Node<'a> {
-    /// Takes a value's text apart. It has no white space, and is JSON, nested within bounds.
+    /// Parses a value. The text must be valid JSON without white space and of bounded depth.
     pub(super) fn of(text: &'a str) -> Self {
         let mut rest = text;
         Self::take(&mut rest)
     }
 
-    /// Takes one value off the beginning. Each byte is read a fixed number of times, however deep it lies.
+    /// Parses one value from the start of `rest`. Each byte is read a constant number of times, whatever its
+    /// depth.
     fn take(rest: &mut &'a str) -> Self {
         let text: &'a str = rest;
         let Some(mut inner) = text.strip_prefix('{') else {
@@ -66,7 +67,7 @@ impl<'a> Node<'a> {
         Self::Object(fields)
     }
 
-    /// The same with `null` in place of what is no object, holds nothing, or lies deeper than so many levels.
+    /// Replaces with `null` every value that is not an object, is empty, or is deeper than `levels`.
     pub(super) fn keys_alone(self, levels: usize) -> Self {
         match self {
             Self::Other(_) => Self::Other(NULL),
@@ -102,7 +103,7 @@ impl<'a> Node<'a> {
         }
     }
 
-    /// How much [`Self::write`] writes, at most.
+    /// An upper bound on the bytes that [`Self::write`] appends.
     pub(super) fn size_bytes(&self) -> usize {
         match self {
             Self::Other(text) => text.len(),
