@@ -2,9 +2,9 @@
 //! They run in order, so two operations on the same secret have a predictable result.
 
 use super::{
-    Answered,
+    HandlerResult,
     caller::Call,
-    errors::{self, Refusal},
+    errors::{self, CrudError},
     fields::CrudBody,
     metadata,
     purpose::Purpose,
@@ -18,14 +18,14 @@ use serde_json::{Value, json};
 /// The maximum number of operations in one request.
 const OPERATIONS_MAX: usize = 100;
 
-pub(super) async fn bulk(call: Call, fields: CrudBody) -> Answered {
+pub(super) async fn bulk(call: Call, fields: CrudBody) -> HandlerResult {
     let operations = fields.objects(OPERATIONS)?;
     if operations.is_empty() || operations.len() > OPERATIONS_MAX {
         let reason = format!("has {}; a request has 1 to {OPERATIONS_MAX}", operations.len());
-        return Err(Refusal::field(OPERATIONS, reason));
+        return Err(CrudError::field(OPERATIONS, reason));
     }
     let wanted: Vec<_> = operations.iter().map(wanted).collect();
-    let calls = call.foreseeing(&wanted).await;
+    let calls = call.prefetch_decisions(&wanted).await;
     let mut results = Vec::with_capacity(operations.len());
     let mut is_cut_off = false;
     for (call, operation) in calls.iter().zip(&operations) {
@@ -37,7 +37,7 @@ pub(super) async fn bulk(call: Call, fields: CrudBody) -> Answered {
         };
         is_cut_off |= matches!(
             done,
-            Err(Refusal::Operation(
+            Err(CrudError::Operation(
                 OperationError::NoMajority | OperationError::OutcomeUnknown
             ))
         );
@@ -53,7 +53,7 @@ fn wanted(operation: &CrudBody) -> Option<(Purpose, SecretUri)> {
     Some((purpose(operation).ok()?, operation.uri("uri").ok()?))
 }
 
-fn purpose(operation: &CrudBody) -> Result<Purpose, Refusal> {
+fn purpose(operation: &CrudBody) -> Result<Purpose, CrudError> {
     Ok(match operation.text("op")?.as_str() {
         "set" => Purpose::Write,
         "rotate" => Purpose::Rotate,
@@ -62,12 +62,12 @@ fn purpose(operation: &CrudBody) -> Result<Purpose, Refusal> {
         "destroy" => Purpose::DestroyVersions,
         _ => {
             let reason = "has to be set, rotate, delete, undelete or destroy";
-            return Err(Refusal::field("op", reason));
+            return Err(CrudError::field("op", reason));
         }
     })
 }
 
-async fn one(call: &Call, operation: &CrudBody) -> Result<Value, Refusal> {
+async fn one(call: &Call, operation: &CrudBody) -> Result<Value, CrudError> {
     match purpose(operation)? {
         Purpose::Delete => secrets::remove(call, &operation.uri("uri")?, false).await,
         purpose @ (Purpose::Write | Purpose::Rotate) => secrets::put(call, purpose, operation).await,
@@ -76,7 +76,7 @@ async fn one(call: &Call, operation: &CrudBody) -> Result<Value, Refusal> {
 }
 
 /// One operation's result: its status and the body that it would get as a separate request.
-fn result(done: Result<Value, Refusal>) -> Value {
+fn result(done: Result<Value, CrudError>) -> Value {
     match done {
         Ok(mut done) => {
             done["status"] = StatusCode::OK.as_u16().into();

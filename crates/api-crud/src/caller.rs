@@ -1,7 +1,7 @@
 //! Authentication of CRUD API requests. The caller presents a JWT from the identity provider, or a Tailscale
 //! API key. A development cluster that requires no token falls back to the connection's identity.
 
-use super::{errors::Refusal, foreseen::Foreseen};
+use super::{errors::CrudError, foreseen::PrefetchedDecision};
 use axum::extract::FromRequestParts;
 use conclave_api::{Edge, admission, keyed};
 use conclave_cluster::model::Action;
@@ -25,13 +25,13 @@ pub(super) struct Call {
     /// The claims of the caller's JWT. `None` if the caller authenticated without one.
     pub(super) claims: Option<Arc<Claims>>,
     /// The decision that a bulk request fetched in advance for this operation.
-    pub(super) foreseen: Option<Arc<Foreseen>>,
+    pub(super) foreseen: Option<Arc<PrefetchedDecision>>,
 }
 
 impl FromRequestParts<Arc<Edge>> for Call {
-    type Rejection = Refusal;
+    type Rejection = CrudError;
 
-    async fn from_request_parts(parts: &mut Parts, edge: &Arc<Edge>) -> Result<Self, Refusal> {
+    async fn from_request_parts(parts: &mut Parts, edge: &Arc<Edge>) -> Result<Self, CrudError> {
         let action = Arrival::of(&parts.extensions)
             .asked()
             .action
@@ -54,13 +54,13 @@ impl FromRequestParts<Arc<Edge>> for Call {
                 // Called only to log and count the failure.
                 let missing = Err(Unidentified::TokenMissing);
                 let _ = admission::admit_as(edge, parts, missing, Dialect::Crud, action);
-                return Err(Refusal::TokenMissing);
+                return Err(CrudError::TokenMissing);
             }
             None => (admission::admit(edge, parts, Dialect::Crud, action).await?, None),
             Some(token) => {
                 let from = Arrival::of(&parts.extensions).connection.remote.ip();
                 let verified = verify(edge, token, from).await;
-                if let Err(Refusal::TokenInvalid(_)) = &verified {
+                if let Err(CrudError::TokenInvalid(_)) = &verified {
                     let unknown = Err(Unidentified::TokenUnknown);
                     let _ = admission::admit_as(edge, parts, unknown, Dialect::Crud, action);
                 }
@@ -114,8 +114,8 @@ impl Call {
 }
 
 /// Verifies a JWT's signature, issuer, audience and validity period, and returns its subject and claims.
-async fn verify(edge: &Edge, token: &str, from: IpAddr) -> Result<(Principal, Claims), Refusal> {
-    let invalid = |reason: &dyn std::fmt::Display| Refusal::TokenInvalid(reason.to_string());
+async fn verify(edge: &Edge, token: &str, from: IpAddr) -> Result<(Principal, Claims), CrudError> {
+    let invalid = |reason: &dyn std::fmt::Display| CrudError::TokenInvalid(reason.to_string());
     let CrudSettings {
         provider, audiences, ..
     } = &edge.crud;
@@ -141,7 +141,7 @@ async fn verify(edge: &Edge, token: &str, from: IpAddr) -> Result<(Principal, Cl
     let claims = verified.map_err(|error| match error {
         VerifyError::Jwt(error) => invalid(&error),
         // The provider's address and the cause go only to the log, because the caller is unauthenticated.
-        VerifyError::Provider(_) => Refusal::ProviderUnavailable,
+        VerifyError::Provider(_) => CrudError::ProviderUnavailable,
     })?;
     let says_for_whom = claims.audiences().is_none_or(|audiences| !audiences.is_empty());
     let expected = Expected {

@@ -3,7 +3,8 @@
 //! permits or denies.
 
 use super::{
-    caller::Call, errors::Refusal, foreseen::Foreseen, place::Place, purpose::Purpose, uri::SecretUri,
+    caller::Call, errors::CrudError, foreseen::PrefetchedDecision, place::Location, purpose::Purpose,
+    uri::SecretUri,
 };
 use conclave_audit::Subject;
 use conclave_cluster::command::Precondition;
@@ -22,11 +23,11 @@ use tokio::time::Instant;
 const LOG_TARGET: &str = "conclave::api::crud::decide";
 
 /// The authorization to perform one operation on one secret.
-pub(super) struct Allowed {
+pub(super) struct Authorization {
     /// The caller, with the decision for the audit entry.
     pub(super) caller: Caller,
     pub(super) name: FullName,
-    place: Place,
+    place: Location,
 }
 
 /// The custom metadata keys for a secret's creator and owner. The Vault API shows them too.
@@ -36,7 +37,7 @@ pub(super) const OWNER: &str = SecretMetadata::OWNER;
 /// The resource type in requests to the policy decision point.
 const SECRET: &str = "secret";
 
-impl Allowed {
+impl Authorization {
     /// Adds the preconditions of `other`, so that the operation fails if either secret or mount changes.
     pub(super) fn beside(self, call: &Call, other: &Self) -> Self {
         let place = self.place.beside(&other.place);
@@ -50,8 +51,8 @@ impl Allowed {
 
 impl Call {
     /// Authorizes `purpose` on the secret that the URI names.
-    pub(super) async fn allow(&self, purpose: Purpose, uri: &SecretUri) -> Result<Allowed, Refusal> {
-        let place = Place::of(&self.edge, uri).await?;
+    pub(super) async fn allow(&self, purpose: Purpose, uri: &SecretUri) -> Result<Authorization, CrudError> {
+        let place = Location::of(&self.edge, uri).await?;
         let name = place.secret(uri)?;
         let standing = match &self.edge.crud.decision_point {
             Some(_) => Some(self.edge.operations.standing(&name, self.edge.deadline()).await?),
@@ -59,8 +60,8 @@ impl Call {
         };
         let decision = self.decide(purpose, uri, Some(&name), standing).await;
         let caller = self.follow(purpose, Subject::Secret(&name), decision).await?;
-        let place = place.decided_about(standing);
-        Ok(Allowed {
+        let place = place.with_precondition(standing);
+        Ok(Authorization {
             caller: place.bind(&self.edge, caller),
             name,
             place,
@@ -68,8 +69,8 @@ impl Call {
     }
 
     /// Authorizes listing a mount, or a directory in it.
-    pub(super) async fn allow_listing(&self, uri: &SecretUri) -> Result<(Caller, StorePath), Refusal> {
-        let place = Place::of(&self.edge, uri).await?;
+    pub(super) async fn authorize_listing(&self, uri: &SecretUri) -> Result<(Caller, StorePath), CrudError> {
+        let place = Location::of(&self.edge, uri).await?;
         let decision = self.decide(Purpose::ReadMetadata, uri, None, None).await;
         let subject = Subject::Store(&place.store);
         let caller = self.follow(Purpose::ReadMetadata, subject, decision).await?;
@@ -81,13 +82,13 @@ impl Call {
         &self,
         purpose: Purpose,
         subject: Subject<'_>,
-        decided: Result<Decision, Refused>,
-    ) -> Result<Caller, Refusal> {
+        decided: Result<Decision, Denial>,
+    ) -> Result<Caller, CrudError> {
         let caller = |decision| Caller {
             decision: Some(Arc::new(decision)),
             ..self.caller.clone()
         };
-        let Refused { decision, refusal } = match decided {
+        let Denial { decision, refusal } = match decided {
             Ok(decision) => return Ok(caller(decision)),
             Err(refused) => refused,
         };
@@ -109,7 +110,7 @@ impl Call {
         uri: &SecretUri,
         name: Option<&FullName>,
         standing: Option<Precondition>,
-    ) -> Result<Decision, Refused> {
+    ) -> Result<Decision, Denial> {
         let decision = |effect, decided_by: String, verdict: Option<&Verdict>| Decision {
             decided_by,
             decision_id: verdict.map_or_else(
@@ -123,9 +124,9 @@ impl Call {
             subject: self.subject(),
         };
         if !self.has_scope(purpose.scope()) {
-            return Err(Refused {
+            return Err(Denial {
                 decision: decision(Effect::Deny, Decision::SCOPE.to_owned(), None),
-                refusal: Refusal::ScopeMissing(purpose.scope()),
+                refusal: CrudError::ScopeMissing(purpose.scope()),
             });
         }
         let Some(point) = &self.edge.crud.decision_point else {
@@ -140,14 +141,14 @@ impl Call {
             return if is_allowed {
                 Ok(decision)
             } else {
-                Err(Refused {
+                Err(Denial {
                     decision,
-                    refusal: Refusal::Denied,
+                    refusal: CrudError::Denied,
                 })
             };
         };
         let asked = async {
-            let is_this = |foreseen: &&Arc<Foreseen>| {
+            let is_this = |foreseen: &&Arc<PrefetchedDecision>| {
                 let is_same = foreseen.purpose == purpose && foreseen.resource == *uri;
                 is_same && Some(foreseen.standing) == standing
             };
@@ -161,16 +162,16 @@ impl Call {
             };
             verdict.map_err(|error| {
                 report_undecided(&error);
-                Refusal::Undecided
+                CrudError::Undecided
             })
         };
         match asked.await {
             Ok(verdict) if verdict.is_permitted => Ok(decision(Effect::Permit, point.name(), Some(&verdict))),
-            Ok(verdict) => Err(Refused {
+            Ok(verdict) => Err(Denial {
                 decision: decision(Effect::Deny, point.name(), Some(&verdict)),
-                refusal: Refusal::Denied,
+                refusal: CrudError::Denied,
             }),
-            Err(refusal) => Err(Refused {
+            Err(refusal) => Err(Denial {
                 decision: decision(Effect::Indeterminate, point.name(), None),
                 refusal,
             }),
@@ -187,7 +188,7 @@ impl Call {
 
     /// Returns a copy of this call for each operation of a bulk request. If the policy decision point
     /// supports batches, all decisions are fetched in one request. `None` entries are skipped.
-    pub(super) async fn foreseeing(&self, wanted: &[Option<(Purpose, SecretUri)>]) -> Vec<Self> {
+    pub(super) async fn prefetch_decisions(&self, wanted: &[Option<(Purpose, SecretUri)>]) -> Vec<Self> {
         let mut calls = vec![self.clone(); wanted.len()];
         let Some(point) = &self.edge.crud.decision_point else {
             return calls;
@@ -203,7 +204,7 @@ impl Call {
                 continue;
             };
             // Skip on error; the operation reports it when it runs.
-            let Ok(name) = Place::of(&self.edge, uri)
+            let Ok(name) = Location::of(&self.edge, uri)
                 .await
                 .and_then(|place| place.secret(uri))
             else {
@@ -231,7 +232,7 @@ impl Call {
             Err(error) => vec![Err(error); asked.len()],
         };
         for ((position, purpose, uri, standing), verdict) in asked.into_iter().zip(verdicts) {
-            calls[position].foreseen = Some(Arc::new(Foreseen {
+            calls[position].foreseen = Some(Arc::new(PrefetchedDecision {
                 purpose,
                 resource: uri.clone(),
                 standing,
@@ -306,9 +307,9 @@ fn report_undecided(error: &Undecided) {
 }
 
 /// A denied request: the decision for the audit entry, and the error for the client.
-struct Refused {
+struct Denial {
     decision: Decision,
-    refusal: Refusal,
+    refusal: CrudError,
 }
 
 /// The properties of an existing secret. `exists` lets a policy tell one without an owner from a new one.

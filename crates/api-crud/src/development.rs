@@ -1,7 +1,7 @@
 //! Routes that exist only in development environments: a stream of changes and the latest audit entries.
 //! Elsewhere they return 404, and the native API serves the audit log.
 
-use super::{Answered, caller::Call, errors::Refusal, fields::CrudQuery, secrets::ok, uri::SecretUri};
+use super::{HandlerResult, caller::Call, errors::CrudError, fields::CrudQuery, secrets::ok, uri::SecretUri};
 use axum::Extension;
 use conclave_api::Answer;
 use conclave_audit::AuditQuery;
@@ -19,12 +19,12 @@ const RECORDS: usize = AuditQuery::LIMIT;
 /// The resource for which the change stream is authorized.
 const EVERYTHING: &str = "openbao+kv2://secret";
 
-pub(super) async fn events(call: Call, Extension(arrival): Extension<Arc<Arrival>>) -> Answered {
+pub(super) async fn events(call: Call, Extension(arrival): Extension<Arc<Arrival>>) -> HandlerResult {
     let call = for_development(call)?;
-    let (caller, _) = call.allow_listing(&SecretUri::parse(EVERYTHING)?).await?;
+    let (caller, _) = call.authorize_listing(&SecretUri::parse(EVERYTHING)?).await?;
     let (edge, deadline) = (&call.edge, call.edge.deadline());
     let open = edge.streams.open(&caller.principal);
-    let open = open.map_err(|refusal| Refusal::Busy(refusal.to_string()))?;
+    let open = open.map_err(|refusal| CrudError::Busy(refusal.to_string()))?;
     edge.operations
         .open_stream(&caller, Streamed::Changes, deadline)
         .await?;
@@ -42,7 +42,7 @@ pub(super) async fn events(call: Call, Extension(arrival): Extension<Arc<Arrival
     Ok(Answer::events(telling.parts()))
 }
 
-pub(super) async fn audit(call: Call, query: CrudQuery) -> Answered {
+pub(super) async fn audit(call: Call, query: CrudQuery) -> HandlerResult {
     let call = for_development(call)?;
     let limit = query.number("limit")?.map_or(RECORDS, |limit| limit as usize);
     let wanted = AuditQuery {
@@ -56,10 +56,10 @@ pub(super) async fn audit(call: Call, query: CrudQuery) -> Answered {
     ok(json!({ "records": records }))
 }
 
-fn for_development(call: Call) -> Result<Call, Refusal> {
+fn for_development(call: Call) -> Result<Call, CrudError> {
     if call.edge.crud.is_for_development {
         Ok(call)
     } else {
-        Err(Refusal::NoSuchRoute)
+        Err(CrudError::NoSuchRoute)
     }
 }

@@ -23,7 +23,7 @@ const LOG_TARGET: &str = "conclave::api::crud::errors";
 
 /// Why a CRUD API request failed.
 #[derive(Clone, Debug)]
-pub(super) enum Refusal {
+pub(super) enum CrudError {
     /// The URI is malformed, or names no mount of this cluster.
     Uri(UriError),
     /// A token is required and none was presented.
@@ -62,50 +62,50 @@ pub(super) enum Refusal {
     Operation(OperationError),
 }
 
-impl Refusal {
+impl CrudError {
     pub(super) fn field(name: &'static str, reason: impl Display) -> Self {
         let reason = reason.to_string();
         Self::Field { name, reason }
     }
 }
 
-impl From<UriError> for Refusal {
+impl From<UriError> for CrudError {
     fn from(error: UriError) -> Self {
         Self::Uri(error)
     }
 }
 
-impl From<NotAdmitted> for Refusal {
+impl From<NotAdmitted> for CrudError {
     fn from(refusal: NotAdmitted) -> Self {
         Self::NotAdmitted(refusal)
     }
 }
 
-impl From<BodyError> for Refusal {
+impl From<BodyError> for CrudError {
     fn from(error: BodyError) -> Self {
         Self::Body(error)
     }
 }
 
-impl From<ObjectError> for Refusal {
+impl From<ObjectError> for CrudError {
     fn from(error: ObjectError) -> Self {
         Self::Json(error)
     }
 }
 
-impl From<OperationError> for Refusal {
+impl From<OperationError> for CrudError {
     fn from(error: OperationError) -> Self {
         Self::Operation(error)
     }
 }
 
-impl IntoResponse for Refusal {
+impl IntoResponse for CrudError {
     fn into_response(self) -> Response {
         tell_later(self)
     }
 }
 
-impl Refuse for Refusal {
+impl Refuse for CrudError {
     const API: Dialect = Dialect::Crud;
 
     fn at_entrance(status: StatusCode, message: &str) -> Answer {
@@ -141,28 +141,28 @@ const NOT_FOUND: &str = "SECRET_NOT_FOUND";
 const NOT_SERVED: &str = "NOT_IMPLEMENTED";
 
 /// The response for an error. `bulk` embeds the same status and body in its results.
-pub(super) fn answer(refusal: &Refusal) -> Answer {
+pub(super) fn answer(refusal: &CrudError) -> Answer {
     let (status, code, message) = told(refusal);
     let answer = refused(status, code, &message);
     match refusal {
-        Refusal::TokenMissing
-        | Refusal::NotAdmitted(NotAdmitted::Unidentified | NotAdmitted::UnknownDevice) => {
+        CrudError::TokenMissing
+        | CrudError::NotAdmitted(NotAdmitted::Unidentified | NotAdmitted::UnknownDevice) => {
             answer.with_header(WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"))
         }
-        Refusal::TokenInvalid(_) | Refusal::NotAdmitted(NotAdmitted::UnknownKey) => {
+        CrudError::TokenInvalid(_) | CrudError::NotAdmitted(NotAdmitted::UnknownKey) => {
             let invalid = HeaderValue::from_static("Bearer error=\"invalid_token\"");
             answer.with_header(WWW_AUTHENTICATE, invalid)
         }
-        Refusal::ScopeMissing(scope) => {
+        CrudError::ScopeMissing(scope) => {
             let wanted = format!("Bearer error=\"insufficient_scope\", scope=\"{scope}\"");
             let wanted = HeaderValue::from_str(&wanted).expect("names of scopes are plain");
             answer.with_header(WWW_AUTHENTICATE, wanted)
         }
-        Refusal::Undecided
-        | Refusal::ProviderUnavailable
-        | Refusal::Busy(_)
-        | Refusal::NotAdmitted(NotAdmitted::Busy) => answer.retry_after(retry::SOON),
-        Refusal::NotAdmitted(NotAdmitted::Limited(error)) | Refusal::Operation(error) => match error {
+        CrudError::Undecided
+        | CrudError::ProviderUnavailable
+        | CrudError::Busy(_)
+        | CrudError::NotAdmitted(NotAdmitted::Busy) => answer.retry_after(retry::SOON),
+        CrudError::NotAdmitted(NotAdmitted::Limited(error)) | CrudError::Operation(error) => match error {
             OperationError::RateLimited { retry_after } | OperationError::TooManyRecords { retry_after } => {
                 answer.retry_after(*retry_after)
             }
@@ -174,22 +174,22 @@ pub(super) fn answer(refusal: &Refusal) -> Answer {
 }
 
 /// An error's HTTP status, code and message.
-pub(super) fn told(refusal: &Refusal) -> (StatusCode, &'static str, String) {
+pub(super) fn told(refusal: &CrudError) -> (StatusCode, &'static str, String) {
     let bad = |code, message: String| (StatusCode::BAD_REQUEST, code, message);
     match refusal {
-        Refusal::Uri(UriError { code, reason }) => {
+        CrudError::Uri(UriError { code, reason }) => {
             let status = match code {
                 UriCode::NotServed => StatusCode::NOT_IMPLEMENTED,
                 _ => StatusCode::BAD_REQUEST,
             };
             (status, code.as_str(), reason.clone())
         }
-        Refusal::TokenMissing => {
+        CrudError::TokenMissing => {
             let message = "a token of the identity provider is needed: Authorization: Bearer …";
             (StatusCode::UNAUTHORIZED, "UNAUTHENTICATED", message.to_owned())
         }
-        Refusal::TokenInvalid(reason) => (StatusCode::UNAUTHORIZED, "INVALID_TOKEN", reason.clone()),
-        Refusal::ProviderUnavailable => {
+        CrudError::TokenInvalid(reason) => (StatusCode::UNAUTHORIZED, "INVALID_TOKEN", reason.clone()),
+        CrudError::ProviderUnavailable => {
             let message = "the identity provider cannot be asked now; the node's log says more";
             (
                 StatusCode::SERVICE_UNAVAILABLE,
@@ -197,15 +197,15 @@ pub(super) fn told(refusal: &Refusal) -> (StatusCode, &'static str, String) {
                 message.to_owned(),
             )
         }
-        Refusal::ScopeMissing(scope) => {
+        CrudError::ScopeMissing(scope) => {
             let message = format!("the token lacks the scope {scope}");
             (StatusCode::FORBIDDEN, "INSUFFICIENT_SCOPE", message)
         }
-        Refusal::Denied => {
+        CrudError::Denied => {
             let message = "the caller may not do this to this secret";
             (StatusCode::FORBIDDEN, "SECRET_AUTHZ_FAILED", message.to_owned())
         }
-        Refusal::Undecided => {
+        CrudError::Undecided => {
             let message = "the policy decision point gives no decision now; nothing was done";
             (
                 StatusCode::SERVICE_UNAVAILABLE,
@@ -213,16 +213,16 @@ pub(super) fn told(refusal: &Refusal) -> (StatusCode, &'static str, String) {
                 message.to_owned(),
             )
         }
-        Refusal::NotAdmitted(refusal) => match refusal {
-            NotAdmitted::Unidentified | NotAdmitted::UnknownDevice => told(&Refusal::TokenMissing),
-            NotAdmitted::UnknownKey => told(&Refusal::TokenInvalid(refusal.to_string())),
+        CrudError::NotAdmitted(refusal) => match refusal {
+            NotAdmitted::Unidentified | NotAdmitted::UnknownDevice => told(&CrudError::TokenMissing),
+            NotAdmitted::UnknownKey => told(&CrudError::TokenInvalid(refusal.to_string())),
             NotAdmitted::KeyWithoutSecrets => {
                 (StatusCode::FORBIDDEN, "INSUFFICIENT_SCOPE", refusal.to_string())
             }
-            NotAdmitted::Limited(error) => of_operation(error),
+            NotAdmitted::Limited(error) => describe_operation_error(error),
             NotAdmitted::Busy => (StatusCode::SERVICE_UNAVAILABLE, UNAVAILABLE, refusal.to_string()),
         },
-        Refusal::Body(error) => {
+        CrudError::Body(error) => {
             let status = match error {
                 BodyError::TooLarge { .. } => StatusCode::PAYLOAD_TOO_LARGE,
                 BodyError::TooSlow { .. } => StatusCode::REQUEST_TIMEOUT,
@@ -230,32 +230,32 @@ pub(super) fn told(refusal: &Refusal) -> (StatusCode, &'static str, String) {
             };
             (status, INVALID, error.to_string())
         }
-        Refusal::Json(error) => bad(INVALID, format!("the body has to be a JSON object, and {error}")),
-        Refusal::Field { name, reason } => bad(INVALID, format!("{name}: {reason}")),
-        Refusal::NoSuchField => {
+        CrudError::Json(error) => bad(INVALID, format!("the body has to be a JSON object, and {error}")),
+        CrudError::Field { name, reason } => bad(INVALID, format!("{name}: {reason}")),
+        CrudError::NoSuchField => {
             let message = "the secret has no such field (the URI's fragment)";
             (StatusCode::NOT_FOUND, NOT_FOUND, message.to_owned())
         }
-        Refusal::NotServed(what) => (StatusCode::NOT_IMPLEMENTED, NOT_SERVED, (*what).to_owned()),
-        Refusal::ReadOnly => {
+        CrudError::NotServed(what) => (StatusCode::NOT_IMPLEMENTED, NOT_SERVED, (*what).to_owned()),
+        CrudError::ReadOnly => {
             let message = "yaml:// is written only where the environment is dev or test";
             (StatusCode::FORBIDDEN, "READ_ONLY", message.to_owned())
         }
-        Refusal::Busy(reason) => (StatusCode::SERVICE_UNAVAILABLE, UNAVAILABLE, reason.clone()),
-        Refusal::NoSuchRoute => (
+        CrudError::Busy(reason) => (StatusCode::SERVICE_UNAVAILABLE, UNAVAILABLE, reason.clone()),
+        CrudError::NoSuchRoute => (
             StatusCode::NOT_FOUND,
             "NOT_FOUND",
             "there is no such path".to_owned(),
         ),
-        Refusal::NoSuchMethod { allowed } => {
+        CrudError::NoSuchMethod { allowed } => {
             let message = format!("the path has these methods: {allowed}");
             (StatusCode::METHOD_NOT_ALLOWED, "METHOD_NOT_ALLOWED", message)
         }
-        Refusal::Operation(error) => of_operation(error),
+        CrudError::Operation(error) => describe_operation_error(error),
     }
 }
 
-fn of_operation(error: &OperationError) -> (StatusCode, &'static str, String) {
+fn describe_operation_error(error: &OperationError) -> (StatusCode, &'static str, String) {
     let with = |status, code| (status, code, error.to_string());
     match error {
         OperationError::NotFound => with(StatusCode::NOT_FOUND, NOT_FOUND),
@@ -263,7 +263,7 @@ fn of_operation(error: &OperationError) -> (StatusCode, &'static str, String) {
         OperationError::NotAvailable | OperationError::Deleted => {
             with(StatusCode::NOT_FOUND, "SECRET_VERSION_DELETED")
         }
-        OperationError::Denied => told(&Refusal::Denied),
+        OperationError::Denied => told(&CrudError::Denied),
         OperationError::Invalid(_) | OperationError::MetadataTooLarge { .. } => {
             with(StatusCode::BAD_REQUEST, INVALID)
         }
@@ -322,15 +322,15 @@ mod tests {
                 "INVALID_WILDCARD",
             ),
             (UriCode::NotServed.because("why").into(), 501, "NOT_IMPLEMENTED"),
-            (Refusal::TokenMissing, 401, "UNAUTHENTICATED"),
-            (Refusal::TokenInvalid("why".to_owned()), 401, "INVALID_TOKEN"),
-            (Refusal::ScopeMissing("secrets.read"), 403, "INSUFFICIENT_SCOPE"),
-            (Refusal::Denied, 403, "SECRET_AUTHZ_FAILED"),
+            (CrudError::TokenMissing, 401, "UNAUTHENTICATED"),
+            (CrudError::TokenInvalid("why".to_owned()), 401, "INVALID_TOKEN"),
+            (CrudError::ScopeMissing("secrets.read"), 403, "INSUFFICIENT_SCOPE"),
+            (CrudError::Denied, 403, "SECRET_AUTHZ_FAILED"),
             (OperationError::Denied.into(), 403, "SECRET_AUTHZ_FAILED"),
             (OperationError::NotFound.into(), 404, "SECRET_NOT_FOUND"),
             (OperationError::CheckAndSet.into(), 409, "CONFLICT"),
             (limited.into(), 429, "RATE_LIMITED"),
-            (Refusal::Undecided, 503, "PDP_UNAVAILABLE"),
+            (CrudError::Undecided, 503, "PDP_UNAVAILABLE"),
             (sealed.into(), 503, "UNAVAILABLE"),
             (
                 OperationError::Damaged("the path".to_owned()).into(),

@@ -1,6 +1,6 @@
 //! Extractors for the body fields and query parameters of CRUD API requests.
 
-use super::{errors::Refusal, uri::SecretUri};
+use super::{errors::CrudError, uri::SecretUri};
 use axum::extract::{FromRequest, FromRequestParts, Request};
 use conclave_api::{Edge, body, fields::Fields, query::Query};
 use conclave_cluster::model::Version;
@@ -14,9 +14,9 @@ use zeroize::Zeroizing;
 pub(super) struct CrudBody(Fields);
 
 impl FromRequest<Arc<Edge>> for CrudBody {
-    type Rejection = Refusal;
+    type Rejection = CrudError;
 
-    async fn from_request(request: Request, edge: &Arc<Edge>) -> Result<Self, Refusal> {
+    async fn from_request(request: Request, edge: &Arc<Edge>) -> Result<Self, CrudError> {
         let body = body::read(edge, Arrival::of(request.extensions())).await?;
         Ok(Object::parse(&body)?.into())
     }
@@ -35,35 +35,35 @@ impl CrudBody {
     }
 
     /// A required string field.
-    pub(super) fn text(&self, name: &'static str) -> Result<Zeroizing<String>, Refusal> {
-        let wrong = |_| Refusal::field(name, "has to be a text");
+    pub(super) fn text(&self, name: &'static str) -> Result<Zeroizing<String>, CrudError> {
+        let wrong = |_| CrudError::field(name, "has to be a text");
         required(name, self.0.string(name).map_err(wrong)?)
     }
 
     /// A required URI field. It must not name a version, because writes always create the newest.
-    pub(super) fn uri(&self, name: &'static str) -> Result<SecretUri, Refusal> {
+    pub(super) fn uri(&self, name: &'static str) -> Result<SecretUri, CrudError> {
         unversioned(name, SecretUri::parse(&self.text(name)?)?)
     }
 
     /// A required URI field that names a whole secret, without a fragment.
-    pub(super) fn whole_uri(&self, name: &'static str) -> Result<SecretUri, Refusal> {
+    pub(super) fn whole_uri(&self, name: &'static str) -> Result<SecretUri, CrudError> {
         whole(name, self.uri(name)?)
     }
 
     /// The `versions` field, which must not be empty.
-    pub(super) fn versions(&self) -> Result<Vec<Version>, Refusal> {
-        let wrong = || Refusal::field(VERSIONS, "has to be a list of numbers from 1 to 4294967295");
+    pub(super) fn versions(&self) -> Result<Vec<Version>, CrudError> {
+        let wrong = || CrudError::field(VERSIONS, "has to be a list of numbers from 1 to 4294967295");
         let numbers: Vec<u32> = required(VERSIONS, self.0.parse(VERSIONS).map_err(|_| wrong())?)?;
         if numbers.is_empty() {
-            return Err(Refusal::field(VERSIONS, "names no version"));
+            return Err(CrudError::field(VERSIONS, "names no version"));
         }
         let versions: Option<Vec<Version>> = numbers.into_iter().map(Version::new).collect();
         versions.ok_or_else(wrong)
     }
 
     /// A required field that is a list of objects.
-    pub(super) fn objects(&self, name: &'static str) -> Result<Vec<Self>, Refusal> {
-        let wrong = || Refusal::field(name, "has to be a list of objects");
+    pub(super) fn objects(&self, name: &'static str) -> Result<Vec<Self>, CrudError> {
+        let wrong = || CrudError::field(name, "has to be a list of objects");
         let each: Vec<&serde_json::value::RawValue> =
             required(name, self.0.parse(name).map_err(|_| wrong())?)?;
         let objects = each
@@ -73,8 +73,8 @@ impl CrudBody {
     }
 }
 
-fn required<T>(name: &'static str, value: Option<T>) -> Result<T, Refusal> {
-    value.ok_or_else(|| Refusal::field(name, "is required"))
+fn required<T>(name: &'static str, value: Option<T>) -> Result<T, CrudError> {
+    value.ok_or_else(|| CrudError::field(name, "is required"))
 }
 
 const VERSIONS: &str = "versions";
@@ -96,23 +96,23 @@ impl CrudQuery {
     }
 
     /// A parameter's value. A repeated parameter is ambiguous and is rejected.
-    pub(super) fn text(&self, name: &'static str) -> Result<Option<&str>, Refusal> {
+    pub(super) fn text(&self, name: &'static str) -> Result<Option<&str>, CrudError> {
         let mut said = self.0.values(name);
         let first = said.next();
         if said.next().is_some() {
-            return Err(Refusal::field(name, "stands twice in the query"));
+            return Err(CrudError::field(name, "stands twice in the query"));
         }
         Ok(first)
     }
 
     /// The URI to read, with the version from the URI itself or from the `version` parameter.
-    pub(super) fn uri_to_read(&self) -> Result<SecretUri, Refusal> {
+    pub(super) fn uri_to_read(&self) -> Result<SecretUri, CrudError> {
         let text = required(URI, self.text(URI)?)?;
         let mut uri = SecretUri::parse(text)?;
         if let Some(version) = self.number(VERSION)? {
-            let version = Version::new(version).ok_or_else(|| Refusal::field(VERSION, "begins with 1"))?;
+            let version = Version::new(version).ok_or_else(|| CrudError::field(VERSION, "begins with 1"))?;
             if uri.version.is_some_and(|other| other != version) {
-                return Err(Refusal::field(VERSION, "is another one than the URI's"));
+                return Err(CrudError::field(VERSION, "is another one than the URI's"));
             }
             uri.version = Some(version);
         }
@@ -120,30 +120,30 @@ impl CrudQuery {
     }
 
     /// The URI to change. It must not name a version.
-    pub(super) fn uri(&self) -> Result<SecretUri, Refusal> {
+    pub(super) fn uri(&self) -> Result<SecretUri, CrudError> {
         let text = required(URI, self.text(URI)?)?;
         unversioned(URI, SecretUri::parse(text)?)
     }
 
     /// The URI of a whole secret, without a fragment.
-    pub(super) fn whole_uri(&self) -> Result<SecretUri, Refusal> {
+    pub(super) fn whole_uri(&self) -> Result<SecretUri, CrudError> {
         whole(URI, self.uri()?)
     }
 
     /// An integer parameter.
-    pub(super) fn number(&self, name: &'static str) -> Result<Option<u32>, Refusal> {
-        let wrong = |_| Refusal::field(name, "has to be a whole number");
+    pub(super) fn number(&self, name: &'static str) -> Result<Option<u32>, CrudError> {
+        let wrong = |_| CrudError::field(name, "has to be a whole number");
         self.text(name)?
             .map(|text| text.parse().map_err(wrong))
             .transpose()
     }
 
     /// A boolean parameter, false if absent.
-    pub(super) fn flag(&self, name: &'static str) -> Result<bool, Refusal> {
+    pub(super) fn flag(&self, name: &'static str) -> Result<bool, CrudError> {
         match self.text(name)?.map(str::to_ascii_lowercase).as_deref() {
             None | Some("" | "false" | "0") => Ok(false),
             Some("true" | "1") => Ok(true),
-            Some(_) => Err(Refusal::field(name, "has to be true or false")),
+            Some(_) => Err(CrudError::field(name, "has to be true or false")),
         }
     }
 }
@@ -151,17 +151,17 @@ impl CrudQuery {
 const URI: &str = "uri";
 const VERSION: &str = "version";
 
-fn unversioned(name: &'static str, uri: SecretUri) -> Result<SecretUri, Refusal> {
+fn unversioned(name: &'static str, uri: SecretUri) -> Result<SecretUri, CrudError> {
     match uri.version {
         None => Ok(uri),
-        Some(_) => Err(Refusal::field(name, "names a version, which only reads do")),
+        Some(_) => Err(CrudError::field(name, "names a version, which only reads do")),
     }
 }
 
-fn whole(name: &'static str, uri: SecretUri) -> Result<SecretUri, Refusal> {
+fn whole(name: &'static str, uri: SecretUri) -> Result<SecretUri, CrudError> {
     match uri.fragment {
         None => Ok(uri),
-        Some(_) => Err(Refusal::field(
+        Some(_) => Err(CrudError::field(
             name,
             "names a field (#…), and this is about whole secrets",
         )),
@@ -176,9 +176,9 @@ mod tests {
         Object::parse(body.as_bytes()).expect("it is an object").into()
     }
 
-    fn wrong<T>(read: Result<T, Refusal>) -> Option<&'static str> {
+    fn wrong<T>(read: Result<T, CrudError>) -> Option<&'static str> {
         match read {
-            Err(Refusal::Field { name, .. }) => Some(name),
+            Err(CrudError::Field { name, .. }) => Some(name),
             _ => None,
         }
     }

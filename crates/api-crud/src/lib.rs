@@ -42,11 +42,11 @@ use conclave_api::{Answer, Edge, routes};
 use conclave_cluster::model::Action::{
     AuditRead, Configure, Delete, DeleteVersion, Get, Info, List, Put, Restore,
 };
-use errors::Refusal;
+use errors::CrudError;
 use std::sync::Arc;
 
-type Routes = routes::Routes<Refusal>;
-type Answered = Result<Answer, Refusal>;
+type Routes = routes::Routes<CrudError>;
+type HandlerResult = Result<Answer, CrudError>;
 
 /// The routes of the CRUD API, under `/api/secrets`.
 pub fn router() -> Router<Arc<Edge>> {
@@ -73,5 +73,5 @@ pub fn router() -> Router<Arc<Edge>> {
         .get("/audit", AuditRead, development::audit);
     Router::new()
         .nest("/api/secrets", secrets.answering_all())
-        .route("/api/secrets/", routes::nothing::<Refusal>())
+        .route("/api/secrets/", routes::nothing::<CrudError>())
 }

@@ -1,9 +1,9 @@
 //! Handlers that list secret names by prefix and search them by substring.
 
 use super::{
-    Answered,
+    HandlerResult,
     caller::Call,
-    errors::Refusal,
+    errors::CrudError,
     fields::CrudQuery,
     place::name_in_store,
     secrets::ok,
@@ -12,29 +12,29 @@ use super::{
 use conclave_service::operations::{PageQuery, Search};
 use serde_json::json;
 
-pub(super) async fn list(call: Call, query: CrudQuery) -> Answered {
+pub(super) async fn list(call: Call, query: CrudQuery) -> HandlerResult {
     names(&call, &query, String::new()).await
 }
 
-pub(super) async fn search(call: Call, query: CrudQuery) -> Answered {
+pub(super) async fn search(call: Call, query: CrudQuery) -> HandlerResult {
     let piece = query.text("q")?.filter(|piece| !piece.is_empty());
-    let piece = piece.ok_or_else(|| Refusal::field("q", "is required"))?;
+    let piece = piece.ok_or_else(|| CrudError::field("q", "is required"))?;
     names(&call, &query, piece.to_owned()).await
 }
 
 /// Responds with one page of URIs. The `after` parameter is the last URI of the previous page.
-async fn names(call: &Call, query: &CrudQuery, piece: String) -> Answered {
+async fn names(call: &Call, query: &CrudQuery, piece: String) -> HandlerResult {
     let (uri, prefix) = below(query.text(PREFIX)?.unwrap_or_default())?;
     let most = call.edge.crud.list_limit;
     let limit = query.number("limit")?.unwrap_or(most);
     if limit == 0 || limit > most {
-        return Err(Refusal::field("limit", format!("has to be from 1 to {most}")));
+        return Err(CrudError::field("limit", format!("has to be from 1 to {most}")));
     }
     let after = match query.text("after")? {
         None | Some("") => String::new(),
         Some(after) => name_in_store(&SecretUri::parse(after)?),
     };
-    let (caller, store) = call.allow_listing(&uri).await?;
+    let (caller, store) = call.authorize_listing(&uri).await?;
     // A decision covers this directory only: neither names that merely start like it, nor its subdirectories.
     let is_folder = prefix.is_empty() || prefix.ends_with('/');
     let prefix = match call.edge.crud.decision_point {
@@ -65,16 +65,16 @@ async fn names(call: &Call, query: &CrudQuery, piece: String) -> Answered {
 
 const PREFIX: &str = "prefix";
 /// The mount that is listed if the prefix is not a URI.
-const EVERYWHERE: &str = "openbao+kv2://secret/";
+const DEFAULT_PREFIX: &str = "openbao+kv2://secret/";
 const YAML: &str = "yaml://";
 
 /// Splits the `prefix` parameter into the URI to authorize and the name prefix. It may end in the middle of a
 /// path segment.
-fn below(said: &str) -> Result<(SecretUri, String), Refusal> {
+fn below(said: &str) -> Result<(SecretUri, String), CrudError> {
     let whole = if said.contains("://") {
         said.to_owned()
     } else {
-        format!("{EVERYWHERE}{}", said.trim_start_matches('/'))
+        format!("{DEFAULT_PREFIX}{}", said.trim_start_matches('/'))
     };
     if whole == YAML {
         return Ok((SecretUri::of_all_yaml(), String::new()));
@@ -82,7 +82,7 @@ fn below(said: &str) -> Result<(SecretUri, String), Refusal> {
     let uri = SecretUri::parse(&whole)?;
     if uri.fragment.is_some() || uri.version.is_some() {
         let reason = "is how URIs begin: it names neither a field nor a version";
-        return Err(Refusal::field(PREFIX, reason));
+        return Err(CrudError::field(PREFIX, reason));
     }
     let mut prefix = name_in_store(&uri);
     if whole.ends_with('/') && !prefix.is_empty() {

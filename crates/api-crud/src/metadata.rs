@@ -1,13 +1,13 @@
 //! Handlers for a secret's metadata, versions and owner. They never return a value.
 
 use super::{
-    Answered,
+    HandlerResult,
     caller::Call,
     decide::OWNER,
-    errors::Refusal,
+    errors::CrudError,
     fields::{CrudBody, CrudQuery},
     purpose::Purpose,
-    secrets::{allow_writing, ok},
+    secrets::{authorize_write, ok},
     uri::Provider,
 };
 use conclave_api::state_time::timestamp;
@@ -21,7 +21,7 @@ use conclave_service::operations::{
 use conclave_types::object::Object;
 use serde_json::{Value, json};
 
-pub(super) async fn detail(call: Call, query: CrudQuery) -> Answered {
+pub(super) async fn detail(call: Call, query: CrudQuery) -> HandlerResult {
     let uri = query.whole_uri()?;
     let allowed = call.allow(Purpose::ReadMetadata, &uri).await?;
     let (operations, deadline) = (&call.edge.operations, call.edge.deadline());
@@ -35,7 +35,7 @@ pub(super) async fn detail(call: Call, query: CrudQuery) -> Answered {
     }))
 }
 
-pub(super) async fn versions(call: Call, query: CrudQuery) -> Answered {
+pub(super) async fn versions(call: Call, query: CrudQuery) -> HandlerResult {
     let uri = query.whole_uri()?;
     let allowed = call.allow(Purpose::ReadMetadata, &uri).await?;
     let (operations, deadline) = (&call.edge.operations, call.edge.deadline());
@@ -49,11 +49,11 @@ pub(super) async fn versions(call: Call, query: CrudQuery) -> Answered {
 }
 
 /// Lists a secret's field names. Only for `yaml://`, because elsewhere they count as part of the value.
-pub(super) async fn keys(call: Call, query: CrudQuery) -> Answered {
+pub(super) async fn keys(call: Call, query: CrudQuery) -> HandlerResult {
     let uri = query.whole_uri()?;
     if uri.provider != Provider::Yaml {
         let reason = "names of fields are a part of the value: they are told of yaml:// alone";
-        return Err(Refusal::NotServed(reason));
+        return Err(CrudError::NotServed(reason));
     }
     let allowed = call.allow(Purpose::ReadMetadata, &uri).await?;
     let (operations, deadline) = (&call.edge.operations, call.edge.deadline());
@@ -66,11 +66,11 @@ pub(super) async fn keys(call: Call, query: CrudQuery) -> Answered {
     ok(json!({ "uri": uri.to_string(), "keys": keys }))
 }
 
-pub(super) async fn undelete(call: Call, fields: CrudBody) -> Answered {
+pub(super) async fn undelete(call: Call, fields: CrudBody) -> HandlerResult {
     ok(change_versions(&call, Purpose::Undelete, &fields).await?)
 }
 
-pub(super) async fn destroy_versions(call: Call, fields: CrudBody) -> Answered {
+pub(super) async fn destroy_versions(call: Call, fields: CrudBody) -> HandlerResult {
     ok(change_versions(&call, Purpose::DestroyVersions, &fields).await?)
 }
 
@@ -79,9 +79,9 @@ pub(super) async fn change_versions(
     call: &Call,
     purpose: Purpose,
     fields: &CrudBody,
-) -> Result<Value, Refusal> {
+) -> Result<Value, CrudError> {
     let (uri, versions) = (fields.whole_uri("uri")?, fields.versions()?);
-    let allowed = allow_writing(call, purpose, &uri).await?;
+    let allowed = authorize_write(call, purpose, &uri).await?;
     let numbers: Vec<u32> = versions.iter().map(|version| version.get()).collect();
     let change = match purpose {
         Purpose::Undelete => UNDELETE,
@@ -99,12 +99,12 @@ pub(super) async fn change_versions(
     Ok(json!({ "uri": uri.to_string(), "versions": numbers }))
 }
 
-pub(super) async fn set_owner(call: Call, fields: CrudBody) -> Answered {
+pub(super) async fn set_owner(call: Call, fields: CrudBody) -> HandlerResult {
     let (uri, owner) = (fields.whole_uri("uri")?, fields.text(OWNER)?);
     if owner.trim().is_empty() {
-        return Err(Refusal::field(OWNER, "is empty"));
+        return Err(CrudError::field(OWNER, "is empty"));
     }
-    let allowed = allow_writing(&call, Purpose::OwnerUpdate, &uri).await?;
+    let allowed = authorize_write(&call, Purpose::OwnerUpdate, &uri).await?;
     let configure = |present: Option<&SecretFacts>| {
         let mut configuration = Configuration::of(present.ok_or(OperationError::NotFound)?);
         configuration

@@ -2,7 +2,7 @@
 //! moves the mount while the request runs, the request fails.
 
 use super::{
-    errors::Refusal,
+    errors::CrudError,
     uri::{Provider, SecretUri, UriCode},
 };
 use conclave_api::Edge;
@@ -19,7 +19,7 @@ use tokio::time::Instant;
 
 /// The store that a URI resolves to, and the preconditions under which that holds.
 #[derive(Clone)]
-pub(super) struct Place {
+pub(super) struct Location {
     pub(super) store: StorePath,
     /// The mounts that the call's URIs resolved to. Empty for `yaml://`, which has none.
     mounts: Vec<ResolvedMount>,
@@ -37,8 +37,8 @@ struct ResolvedMount {
 /// The store of `yaml://`.
 const YAML: &str = "yaml";
 
-impl Place {
-    pub(super) async fn of(edge: &Edge, uri: &SecretUri) -> Result<Self, Refusal> {
+impl Location {
+    pub(super) async fn of(edge: &Edge, uri: &SecretUri) -> Result<Self, CrudError> {
         if uri.provider == Provider::Yaml {
             return Ok(Self {
                 store: StorePath {
@@ -68,7 +68,7 @@ impl Place {
     }
 
     /// The full name of the secret that the URI names in this store.
-    pub(super) fn secret(&self, uri: &SecretUri) -> Result<FullName, Refusal> {
+    pub(super) fn secret(&self, uri: &SecretUri) -> Result<FullName, CrudError> {
         let name = name_in_store(uri);
         if name.is_empty() {
             let reason = "the URI names a store, and no secret in it";
@@ -80,7 +80,7 @@ impl Place {
     }
 
     /// Adds the precondition that the name still refers to the authorized secret.
-    pub(super) fn decided_about(mut self, standing: Option<Precondition>) -> Self {
+    pub(super) fn with_precondition(mut self, standing: Option<Precondition>) -> Self {
         self.decided.extend(standing);
         self
     }
@@ -120,7 +120,7 @@ pub(super) fn name_in_store(uri: &SecretUri) -> String {
 }
 
 /// The KV version 2 store at a mount path of the root namespace.
-async fn find_store(edge: &Edge, path: &str) -> Result<Option<(StorePath, ResolvedMount)>, Refusal> {
+async fn find_store(edge: &Edge, path: &str) -> Result<Option<(StorePath, ResolvedMount)>, CrudError> {
     let found = edge.mounts.find("", path, edge.deadline()).await?;
     Ok(found.and_then(|found| {
         let mounted = found.kv_mount();

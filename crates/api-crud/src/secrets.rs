@@ -1,10 +1,10 @@
 //! Handlers that write, read, rotate and delete values, either whole or one field at a time.
 
 use super::{
-    Answered,
+    HandlerResult,
     caller::Call,
-    decide::{Allowed, CREATED_AT, CREATED_BY, OWNER},
-    errors::Refusal,
+    decide::{Authorization, CREATED_AT, CREATED_BY, OWNER},
+    errors::CrudError,
     fields::{CrudBody, CrudQuery},
     purpose::Purpose,
     uri::{Provider, SecretUri},
@@ -20,19 +20,19 @@ use jiff::Timestamp;
 use serde_json::{Value, json};
 use zeroize::Zeroizing;
 
-pub(super) async fn write(call: Call, fields: CrudBody) -> Answered {
+pub(super) async fn write(call: Call, fields: CrudBody) -> HandlerResult {
     ok(put(&call, Purpose::Write, &fields).await?)
 }
 
-pub(super) async fn rotate(call: Call, fields: CrudBody) -> Answered {
+pub(super) async fn rotate(call: Call, fields: CrudBody) -> HandlerResult {
     ok(put(&call, Purpose::Rotate, &fields).await?)
 }
 
 /// Reads from the `yaml://` development store. A whole secret is returned without an envelope.
-pub(super) async fn read_yaml(call: Call, query: CrudQuery) -> Answered {
+pub(super) async fn read_yaml(call: Call, query: CrudQuery) -> HandlerResult {
     let uri = query.uri_to_read()?;
     if uri.provider != Provider::Yaml {
-        return Err(Refusal::NotServed(
+        return Err(CrudError::NotServed(
             "this reads yaml:// alone; GET /api/secrets/value reads every store",
         ));
     }
@@ -43,28 +43,28 @@ pub(super) async fn read_yaml(call: Call, query: CrudQuery) -> Answered {
     })
 }
 
-pub(super) async fn read(call: Call, query: CrudQuery) -> Answered {
+pub(super) async fn read(call: Call, query: CrudQuery) -> HandlerResult {
     let (value, version) = read_value(&call, &query.uri_to_read()?).await?;
     let version = format!(",\"version\":{version}}}");
     Ok(json_around(&[b"{\"value\":", &value, version.as_bytes()]))
 }
 
-pub(super) async fn delete(call: Call, query: CrudQuery) -> Answered {
+pub(super) async fn delete(call: Call, query: CrudQuery) -> HandlerResult {
     let uri = query.uri()?;
     ok(remove(&call, &uri, query.flag("destroy")?).await?)
 }
 
-pub(super) fn ok(answer: Value) -> Answered {
+pub(super) fn ok(answer: Value) -> HandlerResult {
     Ok(Answer::json(StatusCode::OK, &answer))
 }
 
 /// Writes a whole secret, or one field if the URI has a fragment.
-pub(super) async fn put(call: &Call, purpose: Purpose, fields: &CrudBody) -> Result<Value, Refusal> {
+pub(super) async fn put(call: &Call, purpose: Purpose, fields: &CrudBody) -> Result<Value, CrudError> {
     let uri = fields.uri("uri")?;
     let value = fields
         .json("value")
-        .ok_or_else(|| Refusal::field("value", "is required"))?;
-    let allowed = allow_writing(call, purpose, &uri).await?;
+        .ok_or_else(|| CrudError::field("value", "is required"))?;
+    let allowed = authorize_write(call, purpose, &uri).await?;
     let written = match &uri.fragment {
         Some(key) => put_field(call, &allowed, key, value).await?,
         None => {
@@ -81,7 +81,7 @@ pub(super) async fn put(call: &Call, purpose: Purpose, fields: &CrudBody) -> Res
 }
 
 /// Soft-deletes the current version, destroys all versions, or writes a new version without one field.
-pub(super) async fn remove(call: &Call, uri: &SecretUri, destroy: bool) -> Result<Value, Refusal> {
+pub(super) async fn remove(call: &Call, uri: &SecretUri, destroy: bool) -> Result<Value, CrudError> {
     let purpose = if destroy {
         Purpose::DestroyVersions
     } else {
@@ -89,9 +89,9 @@ pub(super) async fn remove(call: &Call, uri: &SecretUri, destroy: bool) -> Resul
     };
     if destroy && uri.fragment.is_some() {
         let reason = "is for whole secrets: of a field no version can be destroyed alone";
-        return Err(Refusal::field("destroy", reason));
+        return Err(CrudError::field("destroy", reason));
     }
-    let allowed = allow_writing(call, purpose, uri).await?;
+    let allowed = authorize_write(call, purpose, uri).await?;
     if let Some(key) = &uri.fragment {
         let without = |present: Plaintext| {
             let object = Object::of_value(&present);
@@ -122,18 +122,18 @@ pub(super) async fn remove(call: &Call, uri: &SecretUri, destroy: bool) -> Resul
 }
 
 /// Authorizes a write to the URI.
-pub(super) async fn allow_writing(
+pub(super) async fn authorize_write(
     call: &Call,
     purpose: Purpose,
     uri: &SecretUri,
-) -> Result<Allowed, Refusal> {
+) -> Result<Authorization, CrudError> {
     if uri.provider == Provider::Yaml && !call.edge.crud.is_for_development {
-        return Err(Refusal::ReadOnly);
+        return Err(CrudError::ReadOnly);
     }
     call.allow(purpose, uri).await
 }
 
-async fn read_value(call: &Call, uri: &SecretUri) -> Result<(Zeroizing<Vec<u8>>, Version), Refusal> {
+async fn read_value(call: &Call, uri: &SecretUri) -> Result<(Zeroizing<Vec<u8>>, Version), CrudError> {
     let allowed = call.allow(Purpose::Read, uri).await?;
     let which = uri.version.map_or(Which::Active, Which::Number);
     let fetched = call
@@ -144,19 +144,19 @@ async fn read_value(call: &Call, uri: &SecretUri) -> Result<(Zeroizing<Vec<u8>>,
     let value = fetched.value.ok_or(OperationError::NotAvailable)?;
     let object = Object::of_value(&value);
     let shown = match &uri.fragment {
-        Some(key) => object.field(key).ok_or(Refusal::NoSuchField)?,
+        Some(key) => object.field(key).ok_or(CrudError::NoSuchField)?,
         None => object.as_str(),
     };
     Ok((Zeroizing::new(shown.as_bytes().to_vec()), fetched.version.version))
 }
 
 /// Converts a body's `value` to the stored object. A scalar becomes an object with the single field `value`.
-fn whole(value: &str) -> Result<Object, Refusal> {
+fn whole(value: &str) -> Result<Object, CrudError> {
     if value.starts_with('{') {
         return Ok(Object::parse(value.as_bytes())?);
     }
     if value.starts_with('[') {
-        return Err(Refusal::field(
+        return Err(CrudError::field(
             "value",
             "is a list: a secret is an object, a text, a number, or true or false",
         ));
@@ -165,15 +165,20 @@ fn whole(value: &str) -> Result<Object, Refusal> {
 }
 
 /// How often a field write is attempted while the secret is concurrently created or deleted.
-const TRIES: usize = 4;
+const ATTEMPTS_MAX: usize = 4;
 
 /// Sets a field in the current version. If there is no readable version, writes one with only this field.
-async fn put_field(call: &Call, allowed: &Allowed, key: &str, value: &str) -> Result<Written, Refusal> {
+async fn put_field(
+    call: &Call,
+    allowed: &Authorization,
+    key: &str,
+    value: &str,
+) -> Result<Written, CrudError> {
     let with = |present: Plaintext| Ok(Object::of_value(&present).with(key, value).into_value());
-    for _ in 0..TRIES {
+    for _ in 0..ATTEMPTS_MAX {
         let written = write_as(call, allowed, New::Of(&with), Follows::Anything).await;
         let missing = match written {
-            Err(Refusal::Operation(error)) => error,
+            Err(CrudError::Operation(error)) => error,
             written => return written,
         };
         let follows = match missing {
@@ -188,7 +193,7 @@ async fn put_field(call: &Call, allowed: &Allowed, key: &str, value: &str) -> Re
         };
         let alone = Object::parse(b"{}")?.with(key, value).into_value();
         match write_as(call, allowed, New::Value(alone), follows).await {
-            Err(Refusal::Operation(OperationError::CheckAndSet)) => {}
+            Err(CrudError::Operation(OperationError::CheckAndSet)) => {}
             written => return written,
         }
     }
@@ -198,10 +203,10 @@ async fn put_field(call: &Call, allowed: &Allowed, key: &str, value: &str) -> Re
 /// Writes a version. If that creates the secret, the caller becomes its owner.
 async fn write_as(
     call: &Call,
-    allowed: &Allowed,
+    allowed: &Authorization,
     new: New<'_>,
     follows: Follows,
-) -> Result<Written, Refusal> {
+) -> Result<Written, CrudError> {
     let stamp = stamp(call);
     let rules = Rules::activating(Some(Rules::KEEP_VERSIONS)).following(follows);
     let (caller, name) = (&allowed.caller, &allowed.name);

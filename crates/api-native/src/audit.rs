@@ -3,7 +3,7 @@
 
 use super::{
     call::{Call, Json},
-    errors::Failure,
+    errors::NativeError,
 };
 use conclave_audit::{
     AccessFilter, AuditQuery, action_named,
@@ -20,7 +20,7 @@ use std::collections::BTreeMap;
 /// The default number of entries per page.
 const DEFAULT_LIMIT: usize = 100;
 
-pub(super) async fn list(call: Call) -> Result<Json<AuditList>, Failure> {
+pub(super) async fn list(call: Call) -> Result<Json<AuditList>, NativeError> {
     let query = query(&call.message()?)?;
     let (operations, deadline) = (&call.edge.operations, call.edge.deadline());
     let page = operations.audit_list(&call.caller, &query, deadline).await?;
@@ -37,7 +37,7 @@ pub(super) async fn list(call: Call) -> Result<Json<AuditList>, Failure> {
 
 /// The paths of the mounts that canonical URIs can name, by store: KV version 2 mounts in the root namespace
 /// whose path has one segment.
-async fn mounts_by_store(call: &Call) -> Result<BTreeMap<StorePath, String>, Failure> {
+async fn mounts_by_store(call: &Call) -> Result<BTreeMap<StorePath, String>, NativeError> {
     let (root, deadline) = (Namespace::root(), call.edge.deadline());
     let all = call.edge.mounts.all(&root, deadline).await?;
     let named = all.iter().filter_map(|mounted| {
@@ -48,7 +48,7 @@ async fn mounts_by_store(call: &Call) -> Result<BTreeMap<StorePath, String>, Fai
     Ok(named.collect())
 }
 
-pub(super) async fn limit(call: Call) -> Result<Json<AuditLimit>, Failure> {
+pub(super) async fn limit(call: Call) -> Result<Json<AuditLimit>, NativeError> {
     let AuditLimit {
         limit_bytes,
         at_limit,
@@ -71,7 +71,7 @@ pub(super) async fn limit(call: Call) -> Result<Json<AuditLimit>, Failure> {
     }))
 }
 
-pub(super) fn query(request: &AuditListRequest) -> Result<AuditQuery, Failure> {
+pub(super) fn query(request: &AuditListRequest) -> Result<AuditQuery, NativeError> {
     let limit = request.limit.unwrap_or(DEFAULT_LIMIT);
     if !(1..=AuditQuery::LIMIT).contains(&limit) {
         return Err(invalid("limit", &format!("must be 1 to {}", AuditQuery::LIMIT)));
@@ -113,7 +113,7 @@ pub(super) fn access(
     subject: &Option<String>,
     purpose: &Option<String>,
     effect: Option<&str>,
-) -> Result<AccessFilter, Failure> {
+) -> Result<AccessFilter, NativeError> {
     let named =
         |word| Effect::named(word).ok_or_else(|| invalid("effect", "is permit, deny or indeterminate"));
     Ok(AccessFilter {
@@ -124,26 +124,26 @@ pub(super) fn access(
 }
 
 /// Parses the name of a secret in an explicitly named store.
-fn secret_in(store: &str, name: Option<&str>) -> Result<FullName, Failure> {
+fn secret_in(store: &str, name: Option<&str>) -> Result<FullName, NativeError> {
     let store = StorePath::of_told(store).map_err(|error| invalid("store", &error.to_string()))?;
     let name = name.ok_or_else(|| invalid("store", "goes with `secret`"))?;
     let name = SecretName::new(name).map_err(|error| invalid("secret", &error.to_string()))?;
     Ok(store.secret(name))
 }
 
-pub(super) fn secret_named(name: Option<&str>) -> Result<Option<FullName>, Failure> {
+pub(super) fn secret_named(name: Option<&str>) -> Result<Option<FullName>, NativeError> {
     let name = name.map(FullName::setec).transpose();
     name.map_err(|error| invalid("secret", &error.to_string()))
 }
 
-pub(super) fn cursor(text: Option<&str>) -> Result<Option<AuditKey>, Failure> {
+pub(super) fn cursor(text: Option<&str>) -> Result<Option<AuditKey>, NativeError> {
     let key = text.map(|text| read(text).ok_or_else(|| invalid("cursor", "is not the `next` of a page")));
     key.transpose()
 }
 
-pub(super) fn invalid(field: &str, reason: &str) -> Failure {
+pub(super) fn invalid(field: &str, reason: &str) -> NativeError {
     let message = format!("invalid request: {field}: {reason}");
-    Failure::new(ErrorCode::InvalidRequest, message)
+    NativeError::new(ErrorCode::InvalidRequest, message)
 }
 
 #[cfg(test)]

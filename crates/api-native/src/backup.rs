@@ -1,9 +1,9 @@
 //! The backup handler. It streams the whole state as one file, requires `operate`, and is audited.
 
-use super::{call::Call, errors::Failure};
+use super::{call::Call, errors::NativeError};
 use conclave_api::Answer;
 
-pub(super) async fn take(call: Call) -> Result<Answer, Failure> {
+pub(super) async fn take(call: Call) -> Result<Answer, NativeError> {
     let edge = &call.edge;
     let open = edge.streams.open(&call.caller.principal)?;
     let backup = edge.operations.backup(&call.caller, edge.deadline()).await?;

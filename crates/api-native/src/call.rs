@@ -1,7 +1,7 @@
 //! The request extractor of the native API. It authenticates the caller, applies its limits, and then reads
 //! the body. Authorization happens later, in the service layer, where it is audited.
 
-use super::errors::Failure;
+use super::errors::NativeError;
 use axum::{
     extract::{FromRequest, Request},
     response::{IntoResponse, Response},
@@ -25,18 +25,18 @@ pub(super) struct Call {
 }
 
 /// A request that is served even while this node is partitioned and may have missed certificate revocations.
-pub(super) struct ThoughCutOff(pub(super) Call);
+pub(super) struct PartitionTolerantCall(pub(super) Call);
 
 /// A JSON response.
 pub(super) struct Json<T>(pub(super) T);
 
 /// The longest timeout that a request may set for a cluster operation.
-const LONGEST_TIMEOUT: Duration = Duration::from_secs(60 * 60);
+const TIMEOUT_MAX: Duration = Duration::from_secs(60 * 60);
 
 impl FromRequest<Arc<Edge>> for Call {
-    type Rejection = Failure;
+    type Rejection = NativeError;
 
-    async fn from_request(request: Request, edge: &Arc<Edge>) -> Result<Self, Failure> {
+    async fn from_request(request: Request, edge: &Arc<Edge>) -> Result<Self, NativeError> {
         let (parts, _) = request.into_parts();
         let arrival = Arrival::of(&parts.extensions);
         let caller = admission::admit(edge, &parts, Dialect::Conclave, action(arrival)).await?;
@@ -44,10 +44,10 @@ impl FromRequest<Arc<Edge>> for Call {
     }
 }
 
-impl FromRequest<Arc<Edge>> for ThoughCutOff {
-    type Rejection = Failure;
+impl FromRequest<Arc<Edge>> for PartitionTolerantCall {
+    type Rejection = NativeError;
 
-    async fn from_request(request: Request, edge: &Arc<Edge>) -> Result<Self, Failure> {
+    async fn from_request(request: Request, edge: &Arc<Edge>) -> Result<Self, NativeError> {
         let (parts, _) = request.into_parts();
         let arrival = Arrival::of(&parts.extensions);
         let api = Dialect::Conclave;
@@ -67,7 +67,7 @@ impl Call {
         edge: &Arc<Edge>,
         caller: Caller,
         arrival: &Arc<Arrival>,
-    ) -> Result<Self, Failure> {
+    ) -> Result<Self, NativeError> {
         Ok(Self {
             body: body::read(edge, arrival).await?,
             edge: edge.clone(),
@@ -77,16 +77,14 @@ impl Call {
     }
 
     /// Parses the body.
-    pub(super) fn message<'m, T: Deserialize<'m>>(&'m self) -> Result<T, Failure> {
+    pub(super) fn message<'m, T: Deserialize<'m>>(&'m self) -> Result<T, NativeError> {
         read_message(&self.body)
     }
 }
 
 /// The timeout of a cluster operation.
 pub(super) fn patience(timeout_ms: Option<u64>, default: Duration) -> Duration {
-    timeout_ms
-        .map_or(default, Duration::from_millis)
-        .min(LONGEST_TIMEOUT)
+    timeout_ms.map_or(default, Duration::from_millis).min(TIMEOUT_MAX)
 }
 
 fn action(arrival: &Arrival) -> Action {
@@ -95,21 +93,21 @@ fn action(arrival: &Arrival) -> Action {
 }
 
 /// Parses a JSON message. An empty body counts as an empty object.
-pub(super) fn read_message<'m, T: Deserialize<'m>>(body: &'m [u8]) -> Result<T, Failure> {
+pub(super) fn read_message<'m, T: Deserialize<'m>>(body: &'m [u8]) -> Result<T, NativeError> {
     let body = match body.trim_ascii_start().first() {
         None => b"{}",
         Some(b'{') => body,
         // serde would accept an array as a struct with positional fields.
         Some(_) => {
             let message = "invalid request: the body must be a JSON object";
-            return Err(Failure::new(ErrorCode::InvalidRequest, message));
+            return Err(NativeError::new(ErrorCode::InvalidRequest, message));
         }
     };
     serde_json::from_slice(body).map_err(|error| {
         // Truncate, because the error quotes the name of an unknown field, which may be long.
         let reason = without_value(&error.to_string());
         let message: String = format!("invalid request: {reason}").chars().take(300).collect();
-        Failure::new(ErrorCode::InvalidRequest, message)
+        NativeError::new(ErrorCode::InvalidRequest, message)
     })
 }
 

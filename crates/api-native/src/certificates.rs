@@ -1,8 +1,8 @@
 //! Handlers that list revoked and recently seen certificates, revoke a certificate, and rotate the device CA.
 
 use super::{
-    call::{Call, Json, ThoughCutOff},
-    errors::Failure,
+    call::{Call, Json, PartitionTolerantCall},
+    errors::NativeError,
 };
 use conclave_files::pem;
 use conclave_identity::{ClientCertificate, Revoked};
@@ -22,20 +22,22 @@ use std::{
 };
 use x509_parser::prelude::{FromDer, X509Certificate};
 
-pub(super) async fn list(ThoughCutOff(call): ThoughCutOff) -> Result<Json<CertificateList>, Failure> {
+pub(super) async fn list(
+    PartitionTolerantCall(call): PartitionTolerantCall,
+) -> Result<Json<CertificateList>, NativeError> {
     let found = call.edge.operator.certificates(&call.caller).await?;
     Ok(Json(CertificateList {
         certificates: known(&found.revoked, &found.shown),
     }))
 }
 
-pub(super) async fn revoke(call: Call) -> Result<Json<CertificateRevoked>, Failure> {
+pub(super) async fn revoke(call: Call) -> Result<Json<CertificateRevoked>, NativeError> {
     let request: RevokeCertificate = call.message()?;
-    let Meant {
+    let RevocationTarget {
         fingerprint,
         name,
         chain,
-    } = Meant::read(&request)?;
+    } = RevocationTarget::read(&request)?;
     let own = call.arrival.connection.certificate.as_ref();
     let revoking = Revoking {
         fingerprint,
@@ -52,7 +54,7 @@ pub(super) async fn revoke(call: Call) -> Result<Json<CertificateRevoked>, Failu
     }))
 }
 
-pub(super) async fn rotate(call: Call) -> Result<Json<AuthorityRotated>, Failure> {
+pub(super) async fn rotate(call: Call) -> Result<Json<AuthorityRotated>, NativeError> {
     let request: RotateAuthority = call.message()?;
     let replaced = match request.after_leak {
         true => Replaced::IsDistrusted,
@@ -66,7 +68,7 @@ pub(super) async fn rotate(call: Call) -> Result<Json<AuthorityRotated>, Failure
 }
 
 /// The certificate that a revocation request names.
-struct Meant {
+struct RevocationTarget {
     fingerprint: Fingerprint,
     /// Its subject, if the request contains the certificate.
     name: Option<String>,
@@ -74,10 +76,10 @@ struct Meant {
     chain: Vec<CertificateDer<'static>>,
 }
 
-impl Meant {
-    fn read(request: &RevokeCertificate) -> Result<Self, Failure> {
+impl RevocationTarget {
+    fn read(request: &RevokeCertificate) -> Result<Self, NativeError> {
         let invalid =
-            |reason: &str| Failure::new(ErrorCode::InvalidRequest, format!("invalid request: {reason}"));
+            |reason: &str| NativeError::new(ErrorCode::InvalidRequest, format!("invalid request: {reason}"));
         match (&request.certificate, &request.fingerprint) {
             (Some(text), None) => {
                 let chain = pem::parse_certificates(text)
@@ -179,7 +181,7 @@ mod tests {
             .issue_node(&NodeName::new("test", "a").unwrap(), Validity::days(1))
             .unwrap();
         let meant = |certificate: &str| {
-            Meant::read(&RevokeCertificate {
+            RevocationTarget::read(&RevokeCertificate {
                 certificate: Some(certificate.to_owned()),
                 ..RevokeCertificate::default()
             })
@@ -206,6 +208,9 @@ mod tests {
             fingerprint: Some(found.fingerprint.to_string()),
             although_in_use: false,
         };
-        assert!(Meant::read(&both).is_err() && Meant::read(&RevokeCertificate::default()).is_err());
+        assert!(
+            RevocationTarget::read(&both).is_err()
+                && RevocationTarget::read(&RevokeCertificate::default()).is_err()
+        );
     }
 }

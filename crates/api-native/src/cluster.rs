@@ -2,8 +2,8 @@
 //! audited.
 
 use super::{
-    call::{Call, Json, ThoughCutOff, patience},
-    errors::Failure,
+    call::{Call, Json, PartitionTolerantCall, patience},
+    errors::NativeError,
     status::hexadecimal,
 };
 use conclave_cluster::node;
@@ -20,9 +20,11 @@ const CHANGE_TIMEOUT: Duration = Duration::from_secs(60);
 /// The default timeout of a verification.
 const VERIFY_TIMEOUT: Duration = Duration::from_secs(60 * 60);
 
-type Changed = Result<Json<MemberChanged>, Failure>;
+type MemberResult = Result<Json<MemberChanged>, NativeError>;
 
-pub(super) async fn members(ThoughCutOff(call): ThoughCutOff) -> Result<Json<ClusterMembers>, Failure> {
+pub(super) async fn members(
+    PartitionTolerantCall(call): PartitionTolerantCall,
+) -> Result<Json<ClusterMembers>, NativeError> {
     let Members {
         raft,
         are_confirmed,
@@ -51,20 +53,22 @@ pub(super) async fn members(ThoughCutOff(call): ThoughCutOff) -> Result<Json<Clu
     }))
 }
 
-pub(super) async fn versions(ThoughCutOff(call): ThoughCutOff) -> Result<Json<ClusterVersions>, Failure> {
+pub(super) async fn versions(
+    PartitionTolerantCall(call): PartitionTolerantCall,
+) -> Result<Json<ClusterVersions>, NativeError> {
     Ok(Json(ask_versions(&call).await?))
 }
 
 /// Asks every member which state machine version it supports.
-pub(super) async fn ask_versions(call: &Call) -> Result<ClusterVersions, Failure> {
+pub(super) async fn ask_versions(call: &Call) -> Result<ClusterVersions, NativeError> {
     let members = call.edge.operator.supported_versions(&call.caller).await?;
     Ok(ClusterVersions::new(call.edge.cluster.rules_in_force(), members))
 }
 
-pub(super) async fn add(call: Call) -> Changed {
+pub(super) async fn add(call: Call) -> MemberResult {
     let AddMember { name, timeout_ms } = call.message()?;
     if !conclave_pki::is_name(&name) {
-        return Err(Failure::new(
+        return Err(NativeError::new(
             ErrorCode::InvalidRequest,
             "invalid request: name: is not a node name",
         ));
@@ -74,27 +78,27 @@ pub(super) async fn add(call: Call) -> Changed {
     Ok(changed(added.await?))
 }
 
-pub(super) async fn promote(call: Call) -> Changed {
+pub(super) async fn promote(call: Call) -> MemberResult {
     let (id, patience) = member(&call)?;
     let promoted = call.edge.operator.promote_member(&call.caller, id, patience);
     promoted.await?;
     Ok(changed(id))
 }
 
-pub(super) async fn remove(call: Call) -> Changed {
+pub(super) async fn remove(call: Call) -> MemberResult {
     let (id, patience) = member(&call)?;
     let removed = call.edge.operator.remove_member(&call.caller, id, patience);
     removed.await?;
     Ok(changed(id))
 }
 
-pub(super) async fn replace(call: Call) -> Changed {
+pub(super) async fn replace(call: Call) -> MemberResult {
     let (id, patience) = member(&call)?;
     let replaced = call.edge.operator.replace_member(&call.caller, id, patience);
     Ok(changed(replaced.await?))
 }
 
-pub(super) async fn transfer(call: Call) -> Changed {
+pub(super) async fn transfer(call: Call) -> MemberResult {
     let TransferLeadership { to, timeout_ms } = call.message()?;
     let patience = patience(timeout_ms, CHANGE_TIMEOUT);
     let operator = &call.edge.operator;
@@ -102,14 +106,14 @@ pub(super) async fn transfer(call: Call) -> Changed {
     Ok(changed(transferred.await?))
 }
 
-pub(super) async fn verify(call: Call) -> Result<Json<Verification>, Failure> {
+pub(super) async fn verify(call: Call) -> Result<Json<Verification>, NativeError> {
     let Verify { timeout_ms } = call.message()?;
     let patience = patience(timeout_ms, VERIFY_TIMEOUT);
     let verification = call.edge.operator.verify(&call.caller, patience).await?;
     Ok(Json(verdict(verification)))
 }
 
-fn member(call: &Call) -> Result<(RaftId, Duration), Failure> {
+fn member(call: &Call) -> Result<(RaftId, Duration), NativeError> {
     let MemberId { id, timeout_ms } = call.message()?;
     Ok((RaftId(id), patience(timeout_ms, CHANGE_TIMEOUT)))
 }

@@ -2,7 +2,7 @@
 
 use super::{
     call::{Call, Json},
-    errors::Failure,
+    errors::NativeError,
 };
 use conclave_proto::messages::{
     ApproveDevice, DeleteDevice, DeviceEntry, DeviceList, ErrorCode, ListDevices,
@@ -14,14 +14,14 @@ use conclave_service::{
 use tokio::time::Instant;
 
 /// The maximum number of devices per page.
-const LISTED_MAX: usize = 1_000;
+const PAGE_SIZE_MAX: usize = 1_000;
 
-pub(super) async fn list(call: Call) -> Result<Json<DeviceList>, Failure> {
+pub(super) async fn list(call: Call) -> Result<Json<DeviceList>, NativeError> {
     let request: ListDevices = call.message()?;
-    let limit = request.limit.unwrap_or(LISTED_MAX);
-    if !(1..=LISTED_MAX).contains(&limit) {
-        let message = format!("limit: 1 to {LISTED_MAX} machines");
-        return Err(Failure::new(ErrorCode::InvalidRequest, message));
+    let limit = request.limit.unwrap_or(PAGE_SIZE_MAX);
+    if !(1..=PAGE_SIZE_MAX).contains(&limit) {
+        let message = format!("limit: 1 to {PAGE_SIZE_MAX} machines");
+        return Err(NativeError::new(ErrorCode::InvalidRequest, message));
     }
     let (devices, deadline) = (&call.edge.devices, call.edge.deadline());
     let _turn = devices.begin_listing(&call.caller, deadline).await?;
@@ -35,7 +35,7 @@ pub(super) async fn list(call: Call) -> Result<Json<DeviceList>, Failure> {
     }))
 }
 
-pub(super) async fn approve(call: Call) -> Result<Json<DeviceEntry>, Failure> {
+pub(super) async fn approve(call: Call) -> Result<Json<DeviceEntry>, NativeError> {
     let request: ApproveDevice = call.message()?;
     changed(&call, &request.device, async |devices, id, deadline| {
         devices
@@ -45,7 +45,7 @@ pub(super) async fn approve(call: Call) -> Result<Json<DeviceEntry>, Failure> {
     .await
 }
 
-pub(super) async fn delete(call: Call) -> Result<Json<DeviceEntry>, Failure> {
+pub(super) async fn delete(call: Call) -> Result<Json<DeviceEntry>, NativeError> {
     let request: DeleteDevice = call.message()?;
     changed(&call, &request.device, async |devices, id, deadline| {
         devices.delete(&call.caller, id, deadline).await
@@ -58,13 +58,13 @@ async fn changed(
     call: &Call,
     id_or_name: &str,
     change: impl AsyncFnOnce(&Devices, &str, Instant) -> Result<KnownDevice, OperationError>,
-) -> Result<Json<DeviceEntry>, Failure> {
+) -> Result<Json<DeviceEntry>, NativeError> {
     let (devices, deadline) = (&call.edge.devices, call.edge.deadline());
     let changed = match devices.id_of(&call.caller, id_or_name, deadline).await {
         Ok(id) => change(devices, &id, deadline).await,
         Err(error) => Err(error),
     };
-    let changed = changed.map_err(|error| Failure::from(error).about("machine"))?;
+    let changed = changed.map_err(|error| NativeError::from(error).about("machine"))?;
     Ok(Json(entry(&changed)))
 }
 

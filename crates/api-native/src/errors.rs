@@ -14,13 +14,13 @@ const LOG_TARGET: &str = "conclave::api::conclave::errors";
 
 /// An error response of the native API.
 #[derive(Debug)]
-pub(super) struct Failure {
+pub(super) struct NativeError {
     pub(super) code: ErrorCode,
     message: String,
     retry_after: Option<Duration>,
 }
 
-impl Failure {
+impl NativeError {
     pub(super) fn new(code: ErrorCode, message: impl Into<String>) -> Self {
         let retry_after = match code {
             ErrorCode::OutcomeUnknown | ErrorCode::Unavailable | ErrorCode::Sealed => Some(retry::SOON),
@@ -63,7 +63,7 @@ impl Failure {
     }
 }
 
-impl IntoResponse for Failure {
+impl IntoResponse for NativeError {
     fn into_response(self) -> Response {
         self.answer().into_response()
     }
@@ -78,10 +78,10 @@ pub(super) fn refuse(status: StatusCode, message: &str) -> Answer {
         StatusCode::INTERNAL_SERVER_ERROR => ErrorCode::Internal,
         _ => ErrorCode::InvalidRequest,
     };
-    Failure::new(code, message).answer()
+    NativeError::new(code, message).answer()
 }
 
-impl From<OperationError> for Failure {
+impl From<OperationError> for NativeError {
     fn from(error: OperationError) -> Self {
         let code = match &error {
             OperationError::NotFound | OperationError::VersionNotFound | OperationError::NotAvailable => {
@@ -130,7 +130,7 @@ impl From<OperationError> for Failure {
     }
 }
 
-impl From<OperatorError> for Failure {
+impl From<OperatorError> for NativeError {
     fn from(error: OperatorError) -> Self {
         match error {
             OperatorError::Operation(error) => error.into(),
@@ -142,7 +142,7 @@ impl From<OperatorError> for Failure {
     }
 }
 
-impl From<OperateError> for Failure {
+impl From<OperateError> for NativeError {
     fn from(error: OperateError) -> Self {
         let code = match &error {
             OperateError::NoLeader => ErrorCode::Unavailable,
@@ -153,7 +153,7 @@ impl From<OperateError> for Failure {
     }
 }
 
-impl From<SealedReason> for Failure {
+impl From<SealedReason> for NativeError {
     fn from(reason: SealedReason) -> Self {
         let message = format!("the node is sealed: {reason}");
         Self::new(ErrorCode::Sealed, message).retried_after(retry::after_seal(&reason))
@@ -161,13 +161,13 @@ impl From<SealedReason> for Failure {
 }
 
 /// The caller named the key file, so its errors are invalid requests.
-impl From<KeyFileError> for Failure {
+impl From<KeyFileError> for NativeError {
     fn from(error: KeyFileError) -> Self {
         Self::new(ErrorCode::InvalidRequest, error.to_string())
     }
 }
 
-impl From<SealError> for Failure {
+impl From<SealError> for NativeError {
     fn from(error: SealError) -> Self {
         match error {
             SealError::Sealed(reason) => reason.into(),
@@ -180,7 +180,7 @@ impl From<SealError> for Failure {
     }
 }
 
-impl From<NotAdmitted> for Failure {
+impl From<NotAdmitted> for NativeError {
     fn from(refusal: NotAdmitted) -> Self {
         match refusal {
             NotAdmitted::Unidentified
@@ -193,7 +193,7 @@ impl From<NotAdmitted> for Failure {
     }
 }
 
-impl From<BodyError> for Failure {
+impl From<BodyError> for NativeError {
     fn from(error: BodyError) -> Self {
         let code = match error {
             BodyError::TooLarge { .. } => ErrorCode::TooLarge,
@@ -210,7 +210,7 @@ mod tests {
 
     #[test]
     fn failures_are_json_with_code_status_and_retry() {
-        let answer = Failure::from(OperationError::NoMajority).answer();
+        let answer = NativeError::from(OperationError::NoMajority).answer();
         assert_eq!(answer.status(), 503);
         assert_eq!(answer.headers()[hyper::header::RETRY_AFTER], "1");
         let body: ErrorBody = serde_json::from_slice(answer.body()).unwrap();
@@ -222,19 +222,19 @@ mod tests {
             OperationError::TooManyRecords { retry_after },
         ] {
             let reason = limited.to_string();
-            let answer = Failure::from(limited).answer();
+            let answer = NativeError::from(limited).answer();
             assert_eq!(answer.status(), 429);
             assert_eq!(answer.headers()[hyper::header::RETRY_AFTER], "7");
             let body: ErrorBody = serde_json::from_slice(answer.body()).unwrap();
             assert_eq!(body.error.message, reason);
         }
-        let retried = |reason: SealedReason| Failure::from(reason).retry_after;
+        let retried = |reason: SealedReason| NativeError::from(reason).retry_after;
         assert_eq!(retried(SealedReason::Starting), Some(Duration::from_secs(1)));
         assert_eq!(
             retried(SealedReason::NoKeyConfigured),
             Some(Duration::from_secs(30))
         );
-        let damaged = Failure::from(OperationError::Damaged("the path".into())).answer();
+        let damaged = NativeError::from(OperationError::Damaged("the path".into())).answer();
         assert_eq!(damaged.status(), 500);
         assert!(!String::from_utf8_lossy(damaged.body()).contains("the path"));
     }

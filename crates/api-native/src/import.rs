@@ -3,7 +3,7 @@
 use super::{
     audit::invalid,
     call::{Call, Json},
-    errors::Failure,
+    errors::NativeError,
 };
 use conclave_api::{Edge, base64_value};
 use conclave_catalog::metadata::SecretMetadata;
@@ -23,7 +23,7 @@ use conclave_types::{
 use serde_json::value::RawValue;
 use std::{collections::BTreeMap, sync::Arc};
 
-pub(super) async fn secret(call: Call) -> Result<Json<SecretImported>, Failure> {
+pub(super) async fn secret(call: Call) -> Result<Json<SecretImported>, NativeError> {
     let request: ImportSecret<&RawValue> = call.message()?;
     let edge = &call.edge;
     if let Some((key, _)) = request
@@ -70,7 +70,7 @@ pub(super) async fn secret(call: Call) -> Result<Json<SecretImported>, Failure> 
 
 /// The store at a mount path, and the caller, whose request succeeds only while it is mounted there. An administrator can
 /// create a root token, and so may import into every mount.
-async fn lead(edge: &Arc<Edge>, caller: &Caller, mount: &str) -> Result<(StorePath, Caller), Failure> {
+async fn lead(edge: &Arc<Edge>, caller: &Caller, mount: &str) -> Result<(StorePath, Caller), NativeError> {
     let path = format!("{}/", mount.trim_matches('/'));
     let deadline = edge.deadline();
     let mut found = edge.mounts.find("", &path, deadline).await?;
@@ -86,7 +86,7 @@ async fn lead(edge: &Arc<Edge>, caller: &Caller, mount: &str) -> Result<(StorePa
     let led = found.and_then(|found| Some((found.kv_mount()?.store(), found)));
     let Some((store, found)) = led else {
         let message = format!("no key/value store is mounted at {path:?}");
-        return Err(Failure::new(ErrorCode::NotFound, message));
+        return Err(NativeError::new(ErrorCode::NotFound, message));
     };
     let rights = caller.rights();
     let caller = Caller {
@@ -103,11 +103,11 @@ async fn lead(edge: &Arc<Edge>, caller: &Caller, mount: &str) -> Result<(StorePa
     ))
 }
 
-fn number(version: u32) -> Result<Version, Failure> {
+fn number(version: u32) -> Result<Version, NativeError> {
     Version::new(version).ok_or_else(|| invalid("version", "must be greater than 0"))
 }
 
-fn versions(said: &[ImportVersion<&RawValue>], source: &str) -> Result<ImportedVersions, Failure> {
+fn versions(said: &[ImportVersion<&RawValue>], source: &str) -> Result<ImportedVersions, NativeError> {
     if let [only @ ImportVersion { version: None, .. }] = said {
         if only.value.is_none() {
             return Err(invalid("value", "has to be there where a version has no number"));
@@ -125,7 +125,7 @@ fn versions(said: &[ImportVersion<&RawValue>], source: &str) -> Result<ImportedV
     Ok(ImportedVersions::Numbered(versions))
 }
 
-fn version(said: &ImportVersion<&RawValue>, source: &str) -> Result<ImportedVersion, Failure> {
+fn version(said: &ImportVersion<&RawValue>, source: &str) -> Result<ImportedVersion, NativeError> {
     let value = said.value.map(|value| base64_value::read(value.get()));
     let state = match said.state {
         StateThere::Enabled => ImportedState::Enabled,

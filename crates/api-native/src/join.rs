@@ -4,7 +4,7 @@
 
 use super::{
     call::{Call, Json, read_message},
-    errors::Failure,
+    errors::NativeError,
 };
 use axum::{
     extract::{FromRequest, Request, State},
@@ -32,7 +32,7 @@ use std::sync::Arc;
 use zeroize::Zeroizing;
 
 /// An unauthenticated request.
-pub(super) struct Anybody {
+pub(super) struct AnonymousCall {
     edge: Arc<Edge>,
     parts: Parts,
     caller: Caller,
@@ -41,19 +41,19 @@ pub(super) struct Anybody {
 
 /// A request from an enrolled device. A device that awaits approval gets an error that tells it so, and can
 /// retry.
-pub(super) struct OfMachine(Call);
+pub(super) struct DeviceCall(Call);
 
 /// The body limit of an unauthenticated request: about ten times the size of a key, a CSR and a name.
-const LARGEST_BYTES: usize = 16 << 10;
+const ANONYMOUS_BODY_BYTES_MAX: usize = 16 << 10;
 
-impl FromRequest<Arc<Edge>> for Anybody {
-    type Rejection = Failure;
+impl FromRequest<Arc<Edge>> for AnonymousCall {
+    type Rejection = NativeError;
 
-    async fn from_request(request: Request, edge: &Arc<Edge>) -> Result<Self, Failure> {
+    async fn from_request(request: Request, edge: &Arc<Edge>) -> Result<Self, NativeError> {
         let (parts, _) = request.into_parts();
         let caller = admission::admit_anybody(edge, &parts, Dialect::Conclave, Action::Login)?;
         let limit_ms = edge.limits.body_timeout_ms;
-        let reading = Arrival::of(&parts.extensions).read_body(LARGEST_BYTES, limit_ms);
+        let reading = Arrival::of(&parts.extensions).read_body(ANONYMOUS_BODY_BYTES_MAX, limit_ms);
         Ok(Self {
             body: reading.await?,
             edge: edge.clone(),
@@ -63,20 +63,20 @@ impl FromRequest<Arc<Edge>> for Anybody {
     }
 }
 
-impl FromRequest<Arc<Edge>> for OfMachine {
-    type Rejection = Failure;
+impl FromRequest<Arc<Edge>> for DeviceCall {
+    type Rejection = NativeError;
 
-    async fn from_request(request: Request, edge: &Arc<Edge>) -> Result<Self, Failure> {
+    async fn from_request(request: Request, edge: &Arc<Edge>) -> Result<Self, NativeError> {
         let (parts, _) = request.into_parts();
         let arrival = Arrival::of(&parts.extensions);
         let admitted = admission::admit(edge, &parts, Dialect::Conclave, Action::Login).await;
         if matches!(admitted, Err(NotAdmitted::UnknownDevice)) && is_unapproved(edge, arrival).await? {
             let message = "this machine waits for approval: conclave devices approve";
-            return Err(Failure::new(ErrorCode::Conflict, message));
+            return Err(NativeError::new(ErrorCode::Conflict, message));
         }
         let caller = admitted?;
         if caller.principal.kind() != PrincipalKind::Device {
-            return Err(no_machine());
+            return Err(not_a_device());
         }
         Ok(Self(Call::of(edge, caller, arrival).await?))
     }
@@ -84,14 +84,14 @@ impl FromRequest<Arc<Edge>> for OfMachine {
 
 /// Returns the CA certificates that verify the nodes. They are public; a device checks them against a digest
 /// that it was given.
-pub(super) async fn authorities(State(edge): State<Arc<Edge>>, _: Anybody) -> Json<Authorities> {
+pub(super) async fn authorities(State(edge): State<Arc<Edge>>, _: AnonymousCall) -> Json<Authorities> {
     Json(Authorities {
         authorities: edge.api_authorities.by_pem(),
     })
 }
 
-pub(super) async fn join(call: Anybody) -> Result<Answer, Failure> {
-    let Anybody {
+pub(super) async fn join(call: AnonymousCall) -> Result<Answer, NativeError> {
+    let AnonymousCall {
         edge,
         parts,
         caller,
@@ -121,29 +121,32 @@ pub(super) async fn join(call: Anybody) -> Result<Answer, Failure> {
             // Called only to log and count the failure.
             let unknown = Err(Unidentified::TokenUnknown);
             let _ = admission::admit_as(edge, parts, unknown, Dialect::Conclave, Action::Login);
-            Err(Failure::new(ErrorCode::UnknownKey, why_unusable(&request.key)))
+            Err(NativeError::new(
+                ErrorCode::UnknownKey,
+                why_unusable(&request.key),
+            ))
         }
         Err(NotJoined::Used) => {
             let message = "the key was already used, by another machine or with another key pair";
-            Err(Failure::new(ErrorCode::Conflict, message))
+            Err(NativeError::new(ErrorCode::Conflict, message))
         }
         Err(NotJoined::Operation(OperationError::AlreadyExists)) => {
             let message = "another machine has this name: give this one another; the key was not used";
-            Err(Failure::new(ErrorCode::Conflict, message))
+            Err(NativeError::new(ErrorCode::Conflict, message))
         }
         Err(NotJoined::Operation(OperationError::Denied)) => {
             let message = "the approval of the machine of this name was withdrawn: approve it again, or delete it; the key \
                            was not used";
-            Err(Failure::new(ErrorCode::Conflict, message))
+            Err(NativeError::new(ErrorCode::Conflict, message))
         }
         // Temporary: a client that retries joins once there is capacity.
-        Err(full @ NotJoined::Full) => Err(Failure::new(ErrorCode::Unavailable, full.to_string())),
+        Err(full @ NotJoined::Full) => Err(NativeError::new(ErrorCode::Unavailable, full.to_string())),
         Err(NotJoined::Operation(error)) => Err(error.into()),
     }
 }
 
 /// Issues a new certificate to the device that authenticates with its current one.
-pub(super) async fn renew(OfMachine(call): OfMachine) -> Result<Json<MachineCertificate>, Failure> {
+pub(super) async fn renew(DeviceCall(call): DeviceCall) -> Result<Json<MachineCertificate>, NativeError> {
     let request: Renew = call.message()?;
     let public_key = requested(&request.csr)?;
     let deadline = call.edge.deadline();
@@ -153,7 +156,7 @@ pub(super) async fn renew(OfMachine(call): OfMachine) -> Result<Json<MachineCert
 
 /// Returns the calling device's record and the API's CAs. Not audited, because devices poll it to check their
 /// enrollment.
-pub(super) async fn own_device(OfMachine(call): OfMachine) -> Result<Json<OwnDevice>, Failure> {
+pub(super) async fn own_device(DeviceCall(call): DeviceCall) -> Result<Json<OwnDevice>, NativeError> {
     let id = call.caller.principal.name();
     let device = call.edge.devices.own(id, call.edge.deadline()).await?;
     let device = device.ok_or(NotAdmitted::UnknownDevice)?;
@@ -198,16 +201,16 @@ fn why_unusable(key: &str) -> String {
     )
 }
 
-fn no_machine() -> Failure {
-    Failure::new(
+fn not_a_device() -> NativeError {
+    NativeError::new(
         ErrorCode::Denied,
         "access denied: only a machine that joined can ask this",
     )
 }
 
-fn requested(csr: &str) -> Result<RequestedKey, Failure> {
+fn requested(csr: &str) -> Result<RequestedKey, NativeError> {
     RequestedKey::of_request(csr).map_err(|error: RequestError| {
-        Failure::new(
+        NativeError::new(
             ErrorCode::InvalidRequest,
             format!("invalid request: csr: {error}"),
         )

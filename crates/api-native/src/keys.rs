@@ -2,7 +2,7 @@
 
 use super::{
     call::{Call, Json},
-    errors::Failure,
+    errors::NativeError,
 };
 use conclave_proto::{
     messages::{
@@ -18,7 +18,7 @@ use conclave_service::{
 use conclave_types::name::Folder;
 use std::time::Duration;
 
-pub(super) async fn list(call: Call) -> Result<Json<ApiKeyList>, Failure> {
+pub(super) async fn list(call: Call) -> Result<Json<ApiKeyList>, NativeError> {
     let found = call.edge.operator.api_keys(&call.caller).await?;
     let mut keys: Vec<_> = found.keys.iter().map(entry).collect();
     keys.sort_unstable_by(|a, b| (a.created_ms, &a.id).cmp(&(b.created_ms, &b.id)));
@@ -28,9 +28,9 @@ pub(super) async fn list(call: Call) -> Result<Json<ApiKeyList>, Failure> {
     }))
 }
 
-pub(super) async fn create_scaleway(call: Call) -> Result<Json<ScalewayKey>, Failure> {
+pub(super) async fn create_scaleway(call: Call) -> Result<Json<ScalewayKey>, NativeError> {
     let request: CreateScalewayKey = call.message()?;
-    let invalid = |reason: String| Failure::new(ErrorCode::InvalidRequest, reason);
+    let invalid = |reason: String| NativeError::new(ErrorCode::InvalidRequest, reason);
     let folder = Folder::new(request.path.as_deref().unwrap_or_default());
     let project = request.project_id.as_deref().map(str::parse).transpose();
     if request.ttl_ms == Some(0) {
@@ -52,7 +52,7 @@ pub(super) async fn create_scaleway(call: Call) -> Result<Json<ScalewayKey>, Fai
 }
 
 /// Creates an auth key, which enrolls devices.
-pub(super) async fn create_auth(call: Call) -> Result<Json<MadeKey>, Failure> {
+pub(super) async fn create_auth(call: Call) -> Result<Json<MadeKey>, NativeError> {
     let request: CreateAuthKey = call.message()?;
     let allows = Allowed::Machines(EnrolsMachines {
         reusable: request.reusable,
@@ -64,10 +64,10 @@ pub(super) async fn create_auth(call: Call) -> Result<Json<MadeKey>, Failure> {
 }
 
 /// Creates an API key, with which users and applications authenticate.
-pub(super) async fn create_api(call: Call) -> Result<Json<MadeKey>, Failure> {
+pub(super) async fn create_api(call: Call) -> Result<Json<MadeKey>, NativeError> {
     let request: CreateApiKey = call.message()?;
     if request.scopes.is_empty() {
-        return Err(Failure::new(
+        return Err(NativeError::new(
             ErrorCode::InvalidRequest,
             "scopes: a key needs one at least",
         ));
@@ -79,13 +79,13 @@ pub(super) async fn create_api(call: Call) -> Result<Json<MadeKey>, Failure> {
     create(&call, allows, (request.description, request.ttl_ms)).await
 }
 
-pub(super) async fn delete(call: Call) -> Result<Json<DeletedApiKey>, Failure> {
+pub(super) async fn delete(call: Call) -> Result<Json<DeletedApiKey>, NativeError> {
     let request: DeleteApiKey = call.message()?;
     let operator = &call.edge.operator;
     let devices = operator.delete_api_key(&call.caller, &request.id, request.with_devices);
     let devices = devices.await;
     Ok(Json(DeletedApiKey {
-        devices: devices.map_err(|error| Failure::from(error).about("key"))?,
+        devices: devices.map_err(|error| NativeError::from(error).about("key"))?,
         id: request.id,
     }))
 }
@@ -94,7 +94,7 @@ async fn create(
     call: &Call,
     allows: Allowed,
     (description, ttl_ms): (String, Option<u64>),
-) -> Result<Json<MadeKey>, Failure> {
+) -> Result<Json<MadeKey>, NativeError> {
     let new = NewTailnetKey {
         description,
         allows,

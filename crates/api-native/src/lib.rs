@@ -85,8 +85,8 @@ pub fn router() -> Router<Arc<Edge>> {
         .route("audit/tile/{*tile}", AuditRead, get(proofs::tile))
         .route("audit/export", AuditRead, post(proofs::export))
         .route("audit/archived", AuditRead, post(proofs::archived))
-        .route("audit/stream", audited, for_pages(streams::audit))
-        .route("events/stream", changed, for_pages(streams::changes))
+        .route("audit/stream", audited, get_cross_origin(streams::audit))
+        .route("events/stream", changed, get_cross_origin(streams::changes))
         .route("secrets/create-version", CreateVersion, post(secrets::create))
         .route("secrets/delete", Delete, post(secrets::delete))
         .route("secrets/import", CreateVersion, post(import::secret))
@@ -133,12 +133,12 @@ fn post<H: Handler<T, Arc<Edge>>, T: 'static>(handler: H) -> Methods {
 }
 
 /// Like [`get`], but allowed origins may read the response.
-fn for_pages<H: Handler<T, Arc<Edge>>, T: 'static>(handler: H) -> Methods {
-    pages::may_read(only("GET", routing::get(handler)))
+fn get_cross_origin<H: Handler<T, Arc<Edge>>, T: 'static>(handler: H) -> Methods {
+    pages::allow_cross_origin(only("GET", routing::get(handler)))
 }
 
 fn taking(allowed: &'static str, methods: Methods) -> Methods {
-    pages::may_not(only(allowed, methods))
+    pages::deny_cross_origin(only(allowed, methods))
 }
 
 /// Responds to other methods with 405 and `Allow`. HEAD is rejected unless it is listed, because it would run
@@ -155,7 +155,7 @@ fn only(allowed: &'static str, methods: Methods) -> Methods {
 
 fn not_allowed(allowed: &'static str, uri: &Uri, method: &Method) -> Answer {
     let message = format!("{} is not for {method}", uri.path());
-    errors::Failure::new(conclave_proto::messages::ErrorCode::MethodNotAllowed, message)
+    errors::NativeError::new(conclave_proto::messages::ErrorCode::MethodNotAllowed, message)
         .answer()
         .with_header(ALLOW, HeaderValue::from_static(allowed))
 }

@@ -2,19 +2,19 @@
 
 use super::{
     call::{Call, Json},
-    errors::Failure,
+    errors::NativeError,
 };
 use conclave_proto::messages::{ErrorCode, RemovedMount, RemovedMounts, RestoreMount};
 use conclave_service::{mounts::Restorable, operations::OperationError};
 
-pub(super) async fn removed(call: Call) -> Result<Json<RemovedMounts>, Failure> {
+pub(super) async fn removed(call: Call) -> Result<Json<RemovedMounts>, NativeError> {
     let (mounts, deadline) = (&call.edge.mounts, call.edge.deadline());
     let found = mounts.restorable(&call.caller, None, deadline).await?;
     let mounts = found.iter().map(shown).collect();
     Ok(Json(RemovedMounts { mounts }))
 }
 
-pub(super) async fn restore(call: Call) -> Result<Json<RemovedMount>, Failure> {
+pub(super) async fn restore(call: Call) -> Result<Json<RemovedMount>, NativeError> {
     let request: RestoreMount = call.message()?;
     let (mounts, deadline) = (&call.edge.mounts, call.edge.deadline());
     // Without a slash the argument may be an accessor.
@@ -28,7 +28,7 @@ pub(super) async fn restore(call: Call) -> Result<Json<RemovedMount>, Failure> {
     let found = mounts.restorable(&call.caller, Some(&path), deadline).await?;
     let missing = || {
         let message = "no such mount can be restored; `conclave mount removed` lists them";
-        Failure::new(ErrorCode::NotFound, message)
+        NativeError::new(ErrorCode::NotFound, message)
     };
     // If several mounts had this path, restore the latest.
     let accessor = &found.first().ok_or_else(missing)?.mount.accessor;

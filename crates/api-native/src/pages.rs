@@ -1,7 +1,7 @@
 //! CORS for the native API. Pages from allowed origins may read streams and nothing else. A page could not
 //! read other responses, but its request would still run with the browser user's client certificate.
 
-use super::errors::Failure;
+use super::errors::NativeError;
 use axum::{
     extract::Request,
     middleware::{Next, from_fn},
@@ -14,19 +14,19 @@ use hyper::header::{ACCESS_CONTROL_ALLOW_CREDENTIALS, ACCESS_CONTROL_ALLOW_ORIGI
 use std::sync::Arc;
 
 /// Rejects cross-origin requests to a route.
-pub(super) fn may_not(methods: MethodRouter<Arc<Edge>>) -> MethodRouter<Arc<Edge>> {
+pub(super) fn deny_cross_origin(methods: MethodRouter<Arc<Edge>>) -> MethodRouter<Arc<Edge>> {
     methods.layer(from_fn(refused))
 }
 
 /// Lets allowed origins read a route's responses.
-pub(super) fn may_read(methods: MethodRouter<Arc<Edge>>) -> MethodRouter<Arc<Edge>> {
+pub(super) fn allow_cross_origin(methods: MethodRouter<Arc<Edge>>) -> MethodRouter<Arc<Edge>> {
     methods.layer(from_fn(readable))
 }
 
-async fn refused(request: Request, next: Next) -> Result<Response, Failure> {
+async fn refused(request: Request, next: Next) -> Result<Response, NativeError> {
     if request.headers().contains_key(ORIGIN) {
         let message = "pages may read streams, and nothing else";
-        return Err(Failure::new(ErrorCode::Denied, message));
+        return Err(NativeError::new(ErrorCode::Denied, message));
     }
     Ok(next.run(request).await)
 }

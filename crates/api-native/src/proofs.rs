@@ -7,7 +7,7 @@
 use super::{
     audit::{cursor, secret_named},
     call::{Call, Json},
-    errors::Failure,
+    errors::NativeError,
 };
 use conclave_api::Answer;
 use conclave_audit::{self as audit, entry_id::written, tile_at};
@@ -20,7 +20,7 @@ use conclave_proto::{
 };
 use hyper::{StatusCode, Uri};
 
-pub(super) async fn key(call: Call) -> Result<Json<AuditKey>, Failure> {
+pub(super) async fn key(call: Call) -> Result<Json<AuditKey>, NativeError> {
     let operations = &call.edge.operations;
     let keys = operations.audit_key(&call.caller, call.edge.deadline()).await?;
     Ok(Json(AuditKey {
@@ -31,7 +31,7 @@ pub(super) async fn key(call: Call) -> Result<Json<AuditKey>, Failure> {
     }))
 }
 
-pub(super) async fn checkpoint(call: Call) -> Result<Json<AuditCheckpoint>, Failure> {
+pub(super) async fn checkpoint(call: Call) -> Result<Json<AuditCheckpoint>, NativeError> {
     let request: AuditCheckpointRequest = call.message()?;
     let about = secret_named(request.secret.as_deref())?;
     let operations = &call.edge.operations;
@@ -54,7 +54,7 @@ pub(super) async fn checkpoint(call: Call) -> Result<Json<AuditCheckpoint>, Fail
 }
 
 /// Returns a new checkpoint as a plain signed note.
-pub(super) async fn note(call: Call) -> Result<Answer, Failure> {
+pub(super) async fn note(call: Call) -> Result<Answer, NativeError> {
     let operations = &call.edge.operations;
     let made = operations
         .audit_checkpoint(&call.caller, None, None, call.edge.deadline())
@@ -63,11 +63,11 @@ pub(super) async fn note(call: Call) -> Result<Answer, Failure> {
 }
 
 /// Returns the hash tile that the request's path names.
-pub(super) async fn tile(uri: Uri, call: Call) -> Result<Answer, Failure> {
+pub(super) async fn tile(uri: Uri, call: Call) -> Result<Answer, NativeError> {
     let path = uri.path();
     let none = || {
         let message = format!("{path}: no such tile; its records may have been pruned");
-        Failure::new(ErrorCode::NotFound, message)
+        NativeError::new(ErrorCode::NotFound, message)
     };
     let (_, below) = path.split_once("/audit/").ok_or_else(none)?;
     let tile = tile_at(below).ok_or_else(none)?;
@@ -78,7 +78,7 @@ pub(super) async fn tile(uri: Uri, call: Call) -> Result<Answer, Failure> {
     hashes.map(Answer::bytes).ok_or_else(none)
 }
 
-pub(super) async fn archived(call: Call) -> Result<Json<AuditArchived>, Failure> {
+pub(super) async fn archived(call: Call) -> Result<Json<AuditArchived>, NativeError> {
     let AuditArchived { records } = call.message()?;
     let operations = &call.edge.operations;
     let noted = operations.note_archived(&call.caller, records, call.edge.deadline());
@@ -87,7 +87,7 @@ pub(super) async fn archived(call: Call) -> Result<Json<AuditArchived>, Failure>
     }))
 }
 
-pub(super) async fn export(call: Call) -> Result<Json<AuditExport>, Failure> {
+pub(super) async fn export(call: Call) -> Result<Json<AuditExport>, NativeError> {
     let request: AuditExportRequest = call.message()?;
     let about = secret_named(request.secret.as_deref())?;
     let export = audit::AuditExport {

@@ -1,8 +1,8 @@
 //! Handlers for seal status, key rotation and rekeying. Each requires `operate` and is audited.
 
 use super::{
-    call::{Call, Json, ThoughCutOff},
-    errors::Failure,
+    call::{Call, Json, PartitionTolerantCall},
+    errors::NativeError,
 };
 use conclave_proto::messages::{ErrorCode, Rekey, ResealProgress, SealStatus};
 use conclave_raft::node::RaftStatus;
@@ -10,21 +10,21 @@ use conclave_seal::SealedReason;
 use conclave_service::operator::SealStanding;
 use std::path::PathBuf;
 
-type Answered = Result<Json<SealStatus>, Failure>;
+type SealResult = Result<Json<SealStatus>, NativeError>;
 
-pub(super) async fn show(ThoughCutOff(call): ThoughCutOff) -> Answered {
+pub(super) async fn show(PartitionTolerantCall(call): PartitionTolerantCall) -> SealResult {
     Ok(Json(shown(call.edge.operator.seal(&call.caller).await?)))
 }
 
-pub(super) async fn retry(ThoughCutOff(call): ThoughCutOff) -> Answered {
+pub(super) async fn retry(PartitionTolerantCall(call): PartitionTolerantCall) -> SealResult {
     Ok(Json(shown(call.edge.operator.retry_seal(&call.caller).await?)))
 }
 
-pub(super) async fn rotate(call: Call) -> Answered {
+pub(super) async fn rotate(call: Call) -> SealResult {
     Ok(rotated(call.edge.operator.rotate_keys(&call.caller).await?))
 }
 
-pub(super) async fn rotate_after_leak(call: Call) -> Answered {
+pub(super) async fn rotate_after_leak(call: Call) -> SealResult {
     let operator = &call.edge.operator;
     Ok(rotated(operator.rotate_keys_after_leak(&call.caller).await?))
 }
@@ -36,12 +36,12 @@ fn rotated((key_term, standing): (u32, SealStanding)) -> Json<SealStatus> {
     })
 }
 
-pub(super) async fn rekey(call: Call) -> Answered {
+pub(super) async fn rekey(call: Call) -> SealResult {
     let Rekey { key_file } = call.message()?;
     let key_file = PathBuf::from(key_file);
     if !key_file.is_absolute() {
         let message = "invalid request: key_file: must be an absolute path on the node that is asked";
-        return Err(Failure::new(ErrorCode::InvalidRequest, message));
+        return Err(NativeError::new(ErrorCode::InvalidRequest, message));
     }
     let standing = call.edge.operator.rekey(&call.caller, key_file).await?;
     Ok(Json(shown(standing)))
@@ -49,14 +49,14 @@ pub(super) async fn rekey(call: Call) -> Answered {
 
 /// The seal fields of a node's status. A sealed node reports either what it waits for or what is wrong with
 /// its seal key.
-pub(super) struct WithoutKeys {
+pub(super) struct SealFields {
     /// True in both cases. Clients wait for this to clear before they start.
     pub(super) sealed: bool,
     pub(super) reason: Option<String>,
     pub(super) waits_for: Option<String>,
 }
 
-impl WithoutKeys {
+impl SealFields {
     pub(super) fn of(reason: Option<&SealedReason>, raft: &RaftStatus) -> Self {
         let sealed = reason.is_some();
         let (awaited, reason) = match reason {
@@ -73,7 +73,7 @@ impl WithoutKeys {
 }
 
 fn shown(standing: SealStanding) -> SealStatus {
-    let without_keys = WithoutKeys::of(standing.seal.sealed.as_ref(), &standing.raft);
+    let without_keys = SealFields::of(standing.seal.sealed.as_ref(), &standing.raft);
     let status = standing.seal;
     SealStatus {
         sealed: without_keys.sealed,

@@ -4,14 +4,14 @@
 use super::{
     audit::invalid,
     call::{Call, Json},
-    errors::Failure,
+    errors::NativeError,
 };
 use conclave_api::base64_value;
 use conclave_cluster::model::Version;
 use conclave_proto::messages::{CreateVersion, DeleteSecret, SecretDeleted, VersionCreated};
 use conclave_types::name::FullName;
 
-pub(super) async fn create(call: Call) -> Result<Json<VersionCreated>, Failure> {
+pub(super) async fn create(call: Call) -> Result<Json<VersionCreated>, NativeError> {
     let request: CreateVersion<'_> = call.message()?;
     let name = FullName::setec(request.secret.as_str());
     let name = name.map_err(|error| invalid("secret", &error.to_string()))?;
@@ -31,7 +31,7 @@ pub(super) async fn create(call: Call) -> Result<Json<VersionCreated>, Failure> 
     }))
 }
 
-pub(super) async fn delete(call: Call) -> Result<Json<SecretDeleted>, Failure> {
+pub(super) async fn delete(call: Call) -> Result<Json<SecretDeleted>, NativeError> {
     let request: DeleteSecret = call.message()?;
     let name = FullName::setec(request.secret).map_err(|error| invalid("secret", &error.to_string()))?;
     let (operations, deadline) = (&call.edge.operations, call.edge.deadline());

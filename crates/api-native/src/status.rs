@@ -1,9 +1,9 @@
 //! The handler for a node's detailed status.
 
 use super::{
-    call::{Json, ThoughCutOff},
-    errors::Failure,
-    seal::WithoutKeys,
+    call::{Json, PartitionTolerantCall},
+    errors::NativeError,
+    seal::SealFields,
 };
 use conclave_api::Edge;
 use conclave_audit::AuditRoom;
@@ -11,7 +11,9 @@ use conclave_config::keep_days;
 use conclave_proto::messages::{NodeRole, Status, VerificationProgress};
 use conclave_raft::node::Role;
 
-pub(super) async fn show(ThoughCutOff(call): ThoughCutOff) -> Result<Json<Status>, Failure> {
+pub(super) async fn show(
+    PartitionTolerantCall(call): PartitionTolerantCall,
+) -> Result<Json<Status>, NativeError> {
     call.edge.operator.look_at_status(&call.caller).await?;
     let edge = &call.edge;
     let unmatched = edge.operator.unmatched_grants_warning(&edge.grants).await;
@@ -30,7 +32,7 @@ fn status(edge: &Edge) -> Status {
     let room = AuditRoom::of(&view).unwrap_or_default();
     let keeping = view.audit_keeping().unwrap_or_default().unwrap_or_default();
     let raft = status.raft;
-    let without_keys = WithoutKeys::of(seal.sealed.as_ref(), &raft);
+    let without_keys = SealFields::of(seal.sealed.as_ref(), &raft);
     Status {
         cluster_id: raft.cluster_id.map(|id| id.to_string()),
         cluster_name: edge.cluster_name.clone(),

@@ -4,7 +4,7 @@
 use super::{
     audit::{access, invalid},
     call::Call,
-    errors::Failure,
+    errors::NativeError,
 };
 use conclave_api::Answer;
 use conclave_audit::{action_named, outcome_named};
@@ -22,15 +22,15 @@ use hyper::{HeaderMap, StatusCode, Uri, header::HeaderValue};
 /// The header in which a reconnecting `EventSource` sends the last ID that it received.
 const LAST_EVENT_ID: &str = "last-event-id";
 
-pub(super) async fn audit(uri: Uri, headers: HeaderMap, call: Call) -> Result<Answer, Failure> {
+pub(super) async fn audit(uri: Uri, headers: HeaderMap, call: Call) -> Result<Answer, NativeError> {
     open(Streamed::Audit, &uri, &headers, call).await
 }
 
-pub(super) async fn changes(uri: Uri, headers: HeaderMap, call: Call) -> Result<Answer, Failure> {
+pub(super) async fn changes(uri: Uri, headers: HeaderMap, call: Call) -> Result<Answer, NativeError> {
     open(Streamed::Changes, &uri, &headers, call).await
 }
 
-async fn open(streamed: Streamed, uri: &Uri, headers: &HeaderMap, call: Call) -> Result<Answer, Failure> {
+async fn open(streamed: Streamed, uri: &Uri, headers: &HeaderMap, call: Call) -> Result<Answer, NativeError> {
     let (edge, caller) = (&call.edge, &call.caller);
     let query = uri.query().unwrap_or_default();
     let request = StreamRequest::from_query(query);
@@ -61,7 +61,7 @@ fn is_over(call: &Call, filter: &Filter, beginning: Beginning) -> bool {
             .is_some_and(|until_ms| matches!(call.edge.streams.is_over(beginning, until_ms), Ok(true)))
 }
 
-fn filter(streamed: Streamed, request: &StreamRequest) -> Result<Filter, Failure> {
+fn filter(streamed: Streamed, request: &StreamRequest) -> Result<Filter, NativeError> {
     if streamed == Streamed::Changes {
         // These parameters would reveal who made a change.
         for (parameter, given) in [
@@ -108,7 +108,7 @@ fn filter(streamed: Streamed, request: &StreamRequest) -> Result<Filter, Failure
 }
 
 /// Where the stream starts. A reconnecting client repeats its query, so `Last-Event-ID` takes precedence.
-fn beginning(request: &StreamRequest, headers: &HeaderMap) -> Result<Beginning, Failure> {
+fn beginning(request: &StreamRequest, headers: &HeaderMap) -> Result<Beginning, NativeError> {
     if let Some(last) = last_event_id(headers) {
         let number = last.to_str().ok().and_then(|last| last.parse().ok());
         let number = number.ok_or_else(|| invalid("Last-Event-ID", "must be a number"))?;
@@ -126,7 +126,7 @@ fn last_event_id(headers: &HeaderMap) -> Option<&HeaderValue> {
     headers.get(LAST_EVENT_ID).filter(|last| !last.is_empty())
 }
 
-impl From<TooManyStreams> for Failure {
+impl From<TooManyStreams> for NativeError {
     fn from(refusal: TooManyStreams) -> Self {
         Self::new(ErrorCode::Unavailable, refusal.to_string())
     }
@@ -136,7 +136,7 @@ impl From<TooManyStreams> for Failure {
 mod tests {
     use super::*;
 
-    fn filtered(streamed: Streamed, query: &str) -> Result<Filter, Failure> {
+    fn filtered(streamed: Streamed, query: &str) -> Result<Filter, NativeError> {
         filter(streamed, &StreamRequest::from_query(query).unwrap())
     }
 

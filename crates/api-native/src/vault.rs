@@ -4,17 +4,17 @@
 use super::{
     call::{Call, Json},
     cluster::ask_versions,
-    errors::Failure,
+    errors::NativeError,
 };
 use conclave_proto::messages::{ErrorCode, RootToken};
 use conclave_service::operations::OperationError;
 
-pub(super) async fn root_token(call: Call) -> Result<Json<RootToken>, Failure> {
+pub(super) async fn root_token(call: Call) -> Result<Json<RootToken>, NativeError> {
     let made = call.edge.operator.make_root_token(&call.caller).await;
     if matches!(made, Err(OperationError::NeedsUpgrade))
         && let Some(reason) = ask_versions(&call).await?.waiting_for()
     {
-        return Err(Failure::new(ErrorCode::Unavailable, reason));
+        return Err(NativeError::new(ErrorCode::Unavailable, reason));
     }
     let granted = made?;
     Ok(Json(RootToken {

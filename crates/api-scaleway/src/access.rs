@@ -2,12 +2,12 @@
 //! version's read limit, before the data is returned.
 
 use super::{
-    Answered,
-    address::{OfVersion, Revision},
+    HandlerResult,
+    address::{Revision, VersionParams},
     answers,
     argument::Reason,
     caller::Call,
-    errors::Refusal,
+    errors::ScalewayError,
     query::ScalewayQuery,
     types::SecretType,
 };
@@ -25,7 +25,7 @@ use zeroize::Zeroizing;
 
 /// The access response. Its fields and their order match recorded responses of Scaleway's service.
 #[derive(Serialize)]
-struct Accessed<'a> {
+struct AccessResponse<'a> {
     secret_id: Uuid,
     revision: u32,
     data: &'a str,
@@ -34,11 +34,15 @@ struct Accessed<'a> {
     secret_type: &'static str,
 }
 
-pub(super) async fn access(call: Call, version: OfVersion) -> Answered {
+pub(super) async fn access(call: Call, version: VersionParams) -> HandlerResult {
     disclose(&call, version.secret.at(&call.place), version.which).await
 }
 
-pub(super) async fn access_by_path(call: Call, Revision(which): Revision, query: ScalewayQuery) -> Answered {
+pub(super) async fn access_by_path(
+    call: Call,
+    Revision(which): Revision,
+    query: ScalewayQuery,
+) -> HandlerResult {
     const PROJECT: &str = "project_id";
     let project = query.text(PROJECT).map(str::parse).transpose();
     let project = project.map_err(|_| Reason::Format.of(PROJECT, "it has to be a UUID"))?;
@@ -59,7 +63,7 @@ pub(super) async fn access_by_path(call: Call, Revision(which): Revision, query:
     disclose(&call, Target::Named(&name), which).await
 }
 
-async fn disclose(call: &Call, target: Target<'_>, which: Which) -> Answered {
+async fn disclose(call: &Call, target: Target<'_>, which: Which) -> HandlerResult {
     let (operations, deadline) = (&call.edge.operations, call.edge.deadline());
     let fetched = operations.fetch(&call.caller, target, which, deadline).await?;
     match &fetched.value {
@@ -70,7 +74,7 @@ async fn disclose(call: &Call, target: Target<'_>, which: Which) -> Answered {
 
 fn shown(fetched: &Fetched, value: &Plaintext) -> Answer {
     let data = Zeroizing::new(STANDARD.encode(value.as_bytes()));
-    let accessed = Accessed {
+    let accessed = AccessResponse {
         secret_id: answers::uuid(fetched.secret.secret),
         revision: fetched.version.version.get(),
         data: &data,
@@ -81,9 +85,9 @@ fn shown(fetched: &Fetched, value: &Plaintext) -> Answer {
 }
 
 /// The error for a version that exists but cannot be read.
-fn refusal(unavailable: Option<Unavailable>) -> Refusal {
+fn refusal(unavailable: Option<Unavailable>) -> ScalewayError {
     let (precondition, help) = match unavailable {
-        Some(Unavailable::Expired { since_ms }) => return Refusal::Expired { since_ms },
+        Some(Unavailable::Expired { since_ms }) => return ScalewayError::Expired { since_ms },
         None | Some(Unavailable::Destroyed) => return OperationError::VersionNotFound.into(),
         Some(Unavailable::Disabled) => (
             "version_not_enabled",
@@ -98,7 +102,7 @@ fn refusal(unavailable: Option<Unavailable>) -> Refusal {
             "the version is scheduled for deletion: restore it, or ask for `latest_enabled`",
         ),
     };
-    Refusal::Precondition {
+    ScalewayError::Precondition {
         precondition,
         help: help.to_owned(),
     }

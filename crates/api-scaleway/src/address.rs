@@ -1,7 +1,7 @@
 //! Extractors for the secret ID and revision in a request's path. A secret's UUID is its ID, whichever API
 //! created it.
 
-use super::{argument::Reason, errors::Refusal, path_segments::decoded, place::Place, revision};
+use super::{argument::Reason, errors::ScalewayError, path_segments::decoded, place::Location, revision};
 use axum::extract::FromRequestParts;
 use conclave_api::Edge;
 use conclave_cluster::{command::Which, model::SecretId};
@@ -12,12 +12,12 @@ use std::sync::Arc;
 
 /// The secret ID in the path.
 #[derive(Clone, Copy)]
-pub(super) struct OfSecret(pub(super) SecretId);
+pub(super) struct SecretParam(pub(super) SecretId);
 
 /// The secret ID and revision in the path.
 #[derive(Clone, Copy)]
-pub(super) struct OfVersion {
-    pub(super) secret: OfSecret,
+pub(super) struct VersionParams {
+    pub(super) secret: SecretParam,
     pub(super) which: Which,
 }
 
@@ -25,9 +25,9 @@ pub(super) struct OfVersion {
 #[derive(Clone, Copy)]
 pub(super) struct Revision(pub(super) Which);
 
-impl OfSecret {
+impl SecretParam {
     /// The target of an operation. The secret must be in the store of the caller's project and region.
-    pub(super) fn at(self, place: &Place) -> Target<'_> {
+    pub(super) fn at(self, place: &Location) -> Target<'_> {
         Target::Id {
             secret: self.0,
             store: &place.store,
@@ -35,10 +35,10 @@ impl OfSecret {
     }
 }
 
-impl FromRequestParts<Arc<Edge>> for OfSecret {
-    type Rejection = Refusal;
+impl FromRequestParts<Arc<Edge>> for SecretParam {
+    type Rejection = ScalewayError;
 
-    async fn from_request_parts(parts: &mut Parts, _: &Arc<Edge>) -> Result<Self, Refusal> {
+    async fn from_request_parts(parts: &mut Parts, _: &Arc<Edge>) -> Result<Self, ScalewayError> {
         let secret: Result<Uuid, _> = decoded(parts, "secrets").parse();
         let help = "it has to be the UUID that is the secret's `id`; a list with `name` finds it by its name";
         let secret = secret.map_err(|_| Reason::Format.of("secret_id", help))?;
@@ -47,18 +47,18 @@ impl FromRequestParts<Arc<Edge>> for OfSecret {
 }
 
 impl FromRequestParts<Arc<Edge>> for Revision {
-    type Rejection = Refusal;
+    type Rejection = ScalewayError;
 
-    async fn from_request_parts(parts: &mut Parts, _: &Arc<Edge>) -> Result<Self, Refusal> {
+    async fn from_request_parts(parts: &mut Parts, _: &Arc<Edge>) -> Result<Self, ScalewayError> {
         Ok(Self(revision::read(&decoded(parts, "versions"))?))
     }
 }
 
-impl FromRequestParts<Arc<Edge>> for OfVersion {
-    type Rejection = Refusal;
+impl FromRequestParts<Arc<Edge>> for VersionParams {
+    type Rejection = ScalewayError;
 
-    async fn from_request_parts(parts: &mut Parts, edge: &Arc<Edge>) -> Result<Self, Refusal> {
-        let secret = OfSecret::from_request_parts(parts, edge).await?;
+    async fn from_request_parts(parts: &mut Parts, edge: &Arc<Edge>) -> Result<Self, ScalewayError> {
+        let secret = SecretParam::from_request_parts(parts, edge).await?;
         let Revision(which) = Revision::from_request_parts(parts, edge).await?;
         Ok(Self { secret, which })
     }

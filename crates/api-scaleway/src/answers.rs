@@ -4,7 +4,7 @@
 use super::{
     ephemeral::{EphemeralPolicy, EphemeralProperties},
     moment::time,
-    place::Place,
+    place::Location,
     types::SecretType,
 };
 use conclave_api::Answer;
@@ -16,7 +16,7 @@ use serde::Serialize;
 use std::sync::Arc;
 
 /// The facts about a secret that a response needs, from either a lookup or a listing.
-pub(super) struct Known<'a> {
+pub(super) struct SecretSummary<'a> {
     pub(super) secret: SecretId,
     pub(super) name: &'a SecretName,
     pub(super) made_ms: u64,
@@ -70,7 +70,7 @@ pub(super) struct Version<'a> {
     region: Arc<str>,
 }
 
-impl<'a> From<&'a Seen> for Known<'a> {
+impl<'a> From<&'a Seen> for SecretSummary<'a> {
     fn from(seen: &'a Seen) -> Self {
         let secret = &seen.secret;
         Self {
@@ -91,7 +91,7 @@ impl<'a> From<&'a Seen> for Known<'a> {
 
 impl<'a> Secret<'a> {
     /// `None` if the secret's name cannot be expressed as a Scaleway path and name.
-    pub(super) fn new(place: &Place, known: Known<'a>) -> Option<Self> {
+    pub(super) fn new(place: &Location, known: SecretSummary<'a>) -> Option<Self> {
         let (folder, name) = Folder::of(known.name)?;
         Some(Self {
             id: uuid(known.secret),
@@ -118,7 +118,7 @@ impl<'a> Secret<'a> {
 
 impl<'a> Version<'a> {
     pub(super) fn new(
-        place: &Place,
+        place: &Location,
         secret: &SecretFacts,
         version: &'a VersionFacts,
         is_latest: bool,
@@ -175,9 +175,9 @@ mod tests {
     use super::*;
     use conclave_types::name::StorePath;
 
-    fn place() -> Place {
+    fn place() -> Location {
         let project = Uuid::from_bytes([0x11; 16]);
-        Place {
+        Location {
             project_id: project,
             region: "fr-par".into(),
             store: StorePath::setec(),
@@ -187,7 +187,7 @@ mod tests {
 
     fn shown(name: &str, settings: &SecretSettings, deletion: Option<Removal>) -> Option<String> {
         let name = SecretName::new(name).expect("it is one");
-        let known = Known {
+        let known = SecretSummary {
             secret: SecretId([0xab; 16]),
             name: &name,
             made_ms: 1_767_225_600_000,

@@ -3,7 +3,7 @@
 /// An invalid argument. The message never quotes its value.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("{argument}: {help}")]
-pub(super) struct BadArgument {
+pub(super) struct ArgumentError {
     /// The argument's name in the request. Nested names are joined with a dot.
     pub(super) argument: &'static str,
     pub(super) reason: Reason,
@@ -36,9 +36,9 @@ impl Reason {
     }
 
     /// Builds the error for `argument`.
-    pub(super) fn of(self, argument: &'static str, help: impl Into<String>) -> BadArgument {
+    pub(super) fn of(self, argument: &'static str, help: impl Into<String>) -> ArgumentError {
         let help = help.into();
-        BadArgument {
+        ArgumentError {
             argument,
             reason: self,
             help,

@@ -3,8 +3,8 @@
 //! object.
 
 use super::{
-    argument::{BadArgument, Reason},
-    errors::{BODY, Refusal},
+    argument::{ArgumentError, Reason},
+    errors::{BODY, ScalewayError},
 };
 use axum::extract::{FromRequest, Request};
 use conclave_api::{Edge, body, fields::Fields};
@@ -17,15 +17,15 @@ use zeroize::Zeroizing;
 pub(super) struct ScalewayBody(Fields);
 
 impl FromRequest<Arc<Edge>> for ScalewayBody {
-    type Rejection = Refusal;
+    type Rejection = ScalewayError;
 
-    async fn from_request(request: Request, edge: &Arc<Edge>) -> Result<Self, Refusal> {
+    async fn from_request(request: Request, edge: &Arc<Edge>) -> Result<Self, ScalewayError> {
         Self::read(&body::read(edge, Arrival::of(request.extensions())).await?)
     }
 }
 
 impl ScalewayBody {
-    fn read(body: &[u8]) -> Result<Self, Refusal> {
+    fn read(body: &[u8]) -> Result<Self, ScalewayError> {
         match body.trim_ascii() {
             b"" | b"null" => Ok(Self(Fields::default())),
             _ => match Object::parse(body) {
@@ -45,31 +45,31 @@ impl ScalewayBody {
     }
 
     /// A string field.
-    pub(super) fn text(&self, name: &'static str) -> Result<Option<Zeroizing<String>>, BadArgument> {
+    pub(super) fn text(&self, name: &'static str) -> Result<Option<Zeroizing<String>>, ArgumentError> {
         self.0
             .string(name)
             .map_err(|_| expected(name, "a text, in quotes"))
     }
 
     /// A field that is a list of strings.
-    pub(super) fn texts(&self, name: &'static str) -> Result<Option<Vec<String>>, BadArgument> {
+    pub(super) fn texts(&self, name: &'static str) -> Result<Option<Vec<String>>, ArgumentError> {
         let wrong = |_| expected(name, "a list of texts: [\"a\", \"b\"]");
         self.0.parse(name).map_err(wrong)
     }
 
     /// A boolean field.
-    pub(super) fn flag(&self, name: &'static str) -> Result<Option<bool>, BadArgument> {
+    pub(super) fn flag(&self, name: &'static str) -> Result<Option<bool>, ArgumentError> {
         self.0.parse(name).map_err(|_| expected(name, "true or false"))
     }
 
     /// An integer field.
-    pub(super) fn number(&self, name: &'static str) -> Result<Option<u32>, BadArgument> {
+    pub(super) fn number(&self, name: &'static str) -> Result<Option<u32>, ArgumentError> {
         let wrong = |_| expected(name, "a whole number from 0 to 4294967295");
         self.0.parse(name).map_err(wrong)
     }
 
     /// An object field.
-    pub(super) fn object(&self, name: &'static str) -> Result<Option<Object>, BadArgument> {
+    pub(super) fn object(&self, name: &'static str) -> Result<Option<Object>, ArgumentError> {
         self.0.object(name).map_err(|_| expected(name, "an object"))
     }
 
@@ -82,7 +82,7 @@ impl ScalewayBody {
     }
 }
 
-fn expected(name: &'static str, form: &str) -> BadArgument {
+fn expected(name: &'static str, form: &str) -> ArgumentError {
     Reason::Format.of(name, format!("it has to be {form}"))
 }
 
@@ -181,14 +181,14 @@ mod tests {
             "name=hidden",
         ] {
             let refused = ScalewayBody::read(body.as_bytes()).err();
-            let Some(Refusal::Argument(refused)) = refused else {
+            let Some(ScalewayError::Argument(refused)) = refused else {
                 panic!("{body} was taken");
             };
             assert_eq!((refused.argument, refused.reason), ("body", Reason::Format));
             assert!(!refused.help.contains("hidden"), "{}", refused.help);
         }
         assert!(ScalewayBody::read(b"{\"name\":\"\xff\"}").is_err());
-        let Err(Refusal::Argument(wrapped)) = ScalewayBody::read(b"{\"data\":\"aGlk\nZGVu\n\"}") else {
+        let Err(ScalewayError::Argument(wrapped)) = ScalewayBody::read(b"{\"data\":\"aGlk\nZGVu\n\"}") else {
             panic!("a line break was taken");
         };
         assert!(wrapped.help.contains("base64 -w 0"), "{}", wrapped.help);

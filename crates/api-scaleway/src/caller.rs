@@ -5,9 +5,9 @@
 //! configured grants.
 
 use super::{
-    errors::{Denied, NotLetIn, Refusal},
+    errors::{AdmissionError, AuthenticationError, ScalewayError},
     known, path_segments,
-    place::{self, Led, Place},
+    place::{self, Location, ResolvedRegion},
 };
 use axum::extract::FromRequestParts;
 use conclave_api::{Edge, admission, guesses, keyed};
@@ -37,42 +37,44 @@ use zeroize::Zeroizing;
 pub(super) struct Call {
     pub(super) edge: Arc<Edge>,
     pub(super) caller: Caller,
-    pub(super) place: Place,
+    pub(super) place: Location,
 }
 
 const HEADER: &str = "x-auth-token";
 
 impl FromRequestParts<Arc<Edge>> for Call {
-    type Rejection = Refusal;
+    type Rejection = ScalewayError;
 
-    async fn from_request_parts(parts: &mut Parts, edge: &Arc<Edge>) -> Result<Self, Refusal> {
-        Ok(Self::let_in(parts, edge).await?)
+    async fn from_request_parts(parts: &mut Parts, edge: &Arc<Edge>) -> Result<Self, ScalewayError> {
+        Ok(Self::admit_request(parts, edge).await?)
     }
 }
 
 impl Call {
     /// Fails unless the caller's key is still valid. For responses that run no operation, which would
     /// otherwise check this.
-    pub(super) async fn check_key(&self) -> Result<(), NotLetIn> {
+    pub(super) async fn check_key(&self) -> Result<(), AdmissionError> {
         let judging = self
             .caller
             .basis
             .judge_again(By::Namespaces, self.edge.deadline());
         let is_known = judging.await.map_err(OperationError::from)?;
-        is_known.then_some(()).ok_or_else(|| Denied::Unknown.into())
+        is_known
+            .then_some(())
+            .ok_or_else(|| AuthenticationError::Unknown.into())
     }
 
-    async fn let_in(parts: &Parts, edge: &Arc<Edge>) -> Result<Self, NotLetIn> {
+    async fn admit_request(parts: &Parts, edge: &Arc<Edge>) -> Result<Self, AdmissionError> {
         let presented = parts.headers.get(HEADER).map(HeaderValue::as_bytes);
         if let Some(presented) = presented.filter(|presented| keyed::is_one(presented)) {
-            return Box::pin(Self::let_into_default_project(parts, edge, presented)).await;
+            return Box::pin(Self::admit_to_default_project(parts, edge, presented)).await;
         }
         let deadline = edge.deadline();
         let (key, rights) = identify(edge, parts, deadline).await?;
         known::note(&parts.extensions, edge, &key);
         let (region, mounted_at) = region(edge, parts)?;
         let led = place::led(edge, &rights, &mounted_at, deadline).await?;
-        let mut led = led.ok_or(Denied::Unknown)?;
+        let mut led = led.ok_or(AuthenticationError::Unknown)?;
         let is_included = rights.includes_mount(&mounted_at);
         let identity = Identity {
             principal: named(&key),
@@ -84,47 +86,50 @@ impl Call {
             },
         };
         let mut caller = admission::admit_as(edge, parts, Ok(identity), Dialect::Scaleway, asked(parts))?;
-        let holder = Holder {
+        let holder = KeyStillValid {
             edge: edge.clone(),
             key: key.id,
         };
         caller.basis = Basis::new(Arc::new(holder.clone()), holder.living());
-        let may_make = is_included && rights.permission >= Permission::Write && makes_a_secret(parts);
+        let may_make = is_included && rights.permission >= Permission::Write && creates_a_secret(parts);
         if let Some(namespace) = led.free.take().filter(|_| may_make) {
             let maker = led.bind(edge, caller.clone());
-            let made = place::make_store(edge, &maker, &rights, &mounted_at, &namespace, deadline).await?;
-            led = made.ok_or(Denied::Unknown)?;
+            let made = place::create_mount(edge, &maker, &rights, &mounted_at, &namespace, deadline).await?;
+            led = made.ok_or(AuthenticationError::Unknown)?;
             caller.grants = rights.grants(&led.store).into();
         }
         Ok(Self::at(edge, rights.project, region, led, caller))
     }
 
-    async fn let_into_default_project(
+    async fn admit_to_default_project(
         parts: &Parts,
         edge: &Arc<Edge>,
         presented: &[u8],
-    ) -> Result<Self, NotLetIn> {
+    ) -> Result<Self, AdmissionError> {
         let caller = keyed::admit(edge, parts, presented, Dialect::Scaleway, asked(parts)).await?;
         let (region, mounted_at) = region(edge, parts)?;
         let project = edge.scaleway.default_project;
         let rights = ProjectRights {
             project,
-            namespace: edge.scaleway.namespace_of(project).ok_or(Denied::Unknown)?,
+            namespace: edge
+                .scaleway
+                .namespace_of(project)
+                .ok_or(AuthenticationError::Unknown)?,
             permission: Permission::Full,
             folder: Folder::new("/").expect("the folder of all secrets"),
             only_mounts: None,
         };
         let deadline = edge.deadline();
         let led = place::led(edge, &rights, &mounted_at, deadline).await?;
-        let led = led.ok_or(Denied::Unknown)?;
+        let led = led.ok_or(AuthenticationError::Unknown)?;
         Ok(Self::at(edge, project, region, led, caller))
     }
 
-    fn at(edge: &Arc<Edge>, project_id: Uuid, region: Arc<str>, led: Led, caller: Caller) -> Self {
+    fn at(edge: &Arc<Edge>, project_id: Uuid, region: Arc<str>, led: ResolvedRegion, caller: Caller) -> Self {
         Self {
             edge: edge.clone(),
             caller: led.bind(edge, caller),
-            place: Place {
+            place: Location {
                 project_id,
                 region,
                 store: led.store,
@@ -139,20 +144,20 @@ async fn identify(
     edge: &Edge,
     parts: &Parts,
     deadline: Instant,
-) -> Result<(Lease<ApiKey>, ProjectRights), NotLetIn> {
+) -> Result<(Lease<ApiKey>, ProjectRights), AdmissionError> {
     // A sealed node cannot look up keys, and must not report that the key is unknown.
     edge.sealer
         .keyring_by(deadline)
         .await
         .map_err(OperationError::from)?;
-    let denied = |denied: Denied| {
+    let denied = |denied: AuthenticationError| {
         let reason = match denied {
-            Denied::Missing => Unidentified::TokenMissing,
+            AuthenticationError::Missing => Unidentified::TokenMissing,
             _ => Unidentified::TokenUnknown,
         };
         // Called only to log and count the failure.
         let _ = admission::admit_as(edge, parts, Err(reason), Dialect::Scaleway, asked(parts));
-        NotLetIn::from(denied)
+        AdmissionError::from(denied)
     };
     let presented = presented(&parts.headers).map_err(denied)?;
     let (root, by) = (NamespacePath::root(), leases::By::Bearer(presented.as_bytes()));
@@ -180,29 +185,34 @@ async fn identify(
     let reminder = Reminder::bearer(&presented);
     let by = leases::By::Bearer(reminder.as_bytes());
     let expired = edge.leases.find::<Reminder>(&root, by, 0, deadline).await?;
-    Err(denied(expired.map_or(Denied::Unknown, |_| Denied::Expired)))
+    Err(denied(expired.map_or(AuthenticationError::Unknown, |_| {
+        AuthenticationError::Expired
+    })))
 }
 
 /// The presented secret key, in lower case.
-fn presented(headers: &HeaderMap) -> Result<Zeroizing<String>, Denied> {
+fn presented(headers: &HeaderMap) -> Result<Zeroizing<String>, AuthenticationError> {
     let token = headers
         .get(HEADER)
         .map(|token| token.as_bytes())
         .unwrap_or_default();
     match token {
-        b"" => Err(Denied::Missing),
+        b"" => Err(AuthenticationError::Missing),
         token if Uuid::is_one(token) => {
             let text = String::from_utf8_lossy(token);
             Ok(Zeroizing::new(text.to_ascii_lowercase()))
         }
-        token if token.starts_with(b"eyJ") => Err(Denied::WebToken),
-        _ => Err(Denied::Malformed),
+        token if token.starts_with(b"eyJ") => Err(AuthenticationError::WebToken),
+        _ => Err(AuthenticationError::Malformed),
     }
 }
 
-fn region(edge: &Edge, parts: &Parts) -> Result<(Arc<str>, StoreName), NotLetIn> {
+fn region(edge: &Edge, parts: &Parts) -> Result<(Arc<str>, StoreName), AdmissionError> {
     let region = path_segments::decoded(parts, path_segments::REGIONS);
-    let (region, mounted_at) = edge.scaleway.region(&region).ok_or(NotLetIn::UnknownRegion)?;
+    let (region, mounted_at) = edge
+        .scaleway
+        .region(&region)
+        .ok_or(AdmissionError::UnknownRegion)?;
     Ok((region.into(), mounted_at.clone()))
 }
 
@@ -221,7 +231,7 @@ fn asked(parts: &Parts) -> Action {
 }
 
 /// Whether the request creates a secret. Only such a request creates a region's missing mount.
-fn makes_a_secret(parts: &Parts) -> bool {
+fn creates_a_secret(parts: &Parts) -> bool {
     parts.method == Method::POST && parts.uri.path().ends_with("/secrets")
 }
 
@@ -232,18 +242,18 @@ fn named(key: &Lease<ApiKey>) -> Principal {
 
 /// Makes a request's commands conditional on its API key still being valid.
 #[derive(Clone)]
-struct Holder {
+struct KeyStillValid {
     edge: Arc<Edge>,
     key: LeaseId,
 }
 
-impl Holder {
+impl KeyStillValid {
     fn living(&self) -> Vec<Precondition> {
         vec![Precondition::Living { lease: self.key }]
     }
 }
 
-impl Judge for Holder {
+impl Judge for KeyStillValid {
     fn judge(&self, _: By, deadline: Instant) -> BoxFuture<'_, Result<Judgement, Unjudged>> {
         Box::pin(async move {
             let (root, id) = (NamespacePath::root(), leases::By::Id(self.key));

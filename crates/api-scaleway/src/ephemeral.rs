@@ -1,8 +1,8 @@
 //! Expiry of versions: a secret's `ephemeral_policy` and a version's `ephemeral_properties`.
 
 use super::{
-    argument::{BadArgument, Reason},
-    moment::Moment,
+    argument::{ArgumentError, Reason},
+    moment::TimeText,
 };
 use conclave_cluster::model::{EndAction, SecretSettings};
 use conclave_service::operations::{VersionConfiguration, VersionFacts};
@@ -28,7 +28,7 @@ pub(super) struct EphemeralPolicy {
 /// The expiry of one version.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 pub(super) struct EphemeralProperties {
-    pub(super) expires_at: Option<Moment>,
+    pub(super) expires_at: Option<TimeText>,
     pub(super) expires_once_accessed: bool,
     pub(super) action: OnExpiry,
 }
@@ -64,12 +64,12 @@ impl From<EndAction> for OnExpiry {
 
 impl EphemeralPolicy {
     /// Parses `ephemeral_policy`. Clients send an empty one to mean none.
-    pub(super) fn read(policy: &Object) -> Result<Option<Self>, BadArgument> {
+    pub(super) fn read(policy: &Object) -> Result<Option<Self>, ArgumentError> {
         let time_to_live_ms = match field(policy, "time_to_live") {
             None => None,
             Some(text) => Some(time_to_live(text)?),
         };
-        let end = End::read(policy, time_to_live_ms.is_some(), &POLICY)?;
+        let end = Expiry::read(policy, time_to_live_ms.is_some(), &POLICY)?;
         Ok(end.map(|end| Self {
             time_to_live_ms,
             expires_once_accessed: end.once_accessed,
@@ -97,17 +97,17 @@ impl EphemeralPolicy {
 
 impl EphemeralProperties {
     /// Parses `ephemeral_properties`. `None` if the version does not expire.
-    pub(super) fn read(properties: &Object) -> Result<Option<Self>, BadArgument> {
+    pub(super) fn read(properties: &Object) -> Result<Option<Self>, ArgumentError> {
         const EXPIRES_AT: &str = "ephemeral_properties.expires_at";
         let expires_at = match field(properties, "expires_at") {
             None => None,
             Some(text) => {
-                let read = object::text_of(text).and_then(|text| Moment::read(&text));
+                let read = object::text_of(text).and_then(|text| TimeText::read(&text));
                 let help = "it has to be a time as in RFC 3339, like `2030-01-31T12:00:00Z`";
                 Some(read.ok_or_else(|| Reason::Format.of(EXPIRES_AT, help))?)
             }
         };
-        let end = End::read(properties, expires_at.is_some(), &PROPERTIES)?;
+        let end = Expiry::read(properties, expires_at.is_some(), &PROPERTIES)?;
         Ok(end.map(|end| Self {
             expires_at,
             expires_once_accessed: end.once_accessed,
@@ -120,10 +120,10 @@ impl EphemeralProperties {
         let ends = version.expires_ms.is_some() || version.disclosures_left.is_some();
         ends.then(|| Self {
             expires_at: version.expires_ms.map(|expires_ms| {
-                let said = Moment::read(&version.metadata.expires_at);
+                let said = TimeText::read(&version.metadata.expires_at);
                 // Another API may have changed the expiry without updating the original text.
                 said.filter(|said| said.time_ms == expires_ms)
-                    .unwrap_or_else(|| Moment::at(expires_ms))
+                    .unwrap_or_else(|| TimeText::at(expires_ms))
             }),
             expires_once_accessed: version.disclosures_left.is_some_and(|left| left <= 1),
             action: version.on_end.into(),
@@ -150,31 +150,35 @@ impl EphemeralProperties {
 }
 
 /// The fields that a policy and properties have in common.
-struct End {
+struct Expiry {
     once_accessed: bool,
     action: OnExpiry,
 }
 
 /// The argument names in errors, for a policy or for properties.
-struct Names {
+struct ArgumentNames {
     whole: &'static str,
     once_accessed: &'static str,
     action: &'static str,
 }
 
-const POLICY: Names = Names {
+const POLICY: ArgumentNames = ArgumentNames {
     whole: "ephemeral_policy",
     once_accessed: "ephemeral_policy.expires_once_accessed",
     action: "ephemeral_policy.action",
 };
-const PROPERTIES: Names = Names {
+const PROPERTIES: ArgumentNames = ArgumentNames {
     whole: "ephemeral_properties",
     once_accessed: "ephemeral_properties.expires_once_accessed",
     action: "ephemeral_properties.action",
 };
 
-impl End {
-    fn read(object: &Object, ends_in_time: bool, names: &Names) -> Result<Option<Self>, BadArgument> {
+impl Expiry {
+    fn read(
+        object: &Object,
+        ends_in_time: bool,
+        names: &ArgumentNames,
+    ) -> Result<Option<Self>, ArgumentError> {
         let once_accessed = match field(object, "expires_once_accessed") {
             None | Some("false") => false,
             Some("true") => true,
@@ -214,7 +218,7 @@ fn field<'a>(object: &'a Object, name: &str) -> Option<&'a str> {
 }
 
 /// Parses a Scaleway duration (seconds with up to nine decimals) into milliseconds.
-fn time_to_live(json: &str) -> Result<u64, BadArgument> {
+fn time_to_live(json: &str) -> Result<u64, ArgumentError> {
     const ARGUMENT: &str = "ephemeral_policy.time_to_live";
     let format = || Reason::Format.of(ARGUMENT, "it has to be a text with seconds, like `3600s`");
     let text = object::text_of(json).ok_or_else(format)?;
@@ -255,15 +259,15 @@ fn written_seconds<S: serde::Serializer>(ms: &Option<u64>, serializer: S) -> Res
 mod tests {
     use super::*;
 
-    fn read(json: &str) -> Result<Option<EphemeralPolicy>, BadArgument> {
+    fn read(json: &str) -> Result<Option<EphemeralPolicy>, ArgumentError> {
         EphemeralPolicy::read(&Object::parse(json.as_bytes()).expect("it is an object"))
     }
 
-    fn properties(json: &str) -> Result<Option<EphemeralProperties>, BadArgument> {
+    fn properties(json: &str) -> Result<Option<EphemeralProperties>, ArgumentError> {
         EphemeralProperties::read(&Object::parse(json.as_bytes()).expect("it is an object"))
     }
 
-    fn with_ttl(ttl: &str) -> Result<Option<EphemeralPolicy>, BadArgument> {
+    fn with_ttl(ttl: &str) -> Result<Option<EphemeralPolicy>, ArgumentError> {
         read(&format!(r#"{{"time_to_live":{ttl},"action":"disable"}}"#))
     }
 

@@ -1,7 +1,7 @@
 //! Middleware that rechecks the caller's API key before a 4xx response is sent. A lagging node may still
 //! accept a deleted key. Its caller must get a 401 there too, not a permission or validation error.
 
-use super::errors::{Denied, NotLetIn, Refusal};
+use super::errors::{AdmissionError, AuthenticationError, ScalewayError};
 use axum::{
     extract::Request,
     middleware::Next,
@@ -21,18 +21,18 @@ use std::sync::{Arc, OnceLock};
 
 /// The request extension that holds the key with which the caller authenticated.
 #[derive(Clone, Default)]
-struct KnownBy(Arc<OnceLock<(Arc<Edge>, Lease<ApiKey>)>>);
+struct AuthenticatedKey(Arc<OnceLock<(Arc<Edge>, Lease<ApiKey>)>>);
 
 /// Remembers the request's key for the recheck.
 pub(super) fn note(extensions: &Extensions, edge: &Arc<Edge>, key: &Lease<ApiKey>) {
-    if let Some(known_by) = extensions.get::<KnownBy>() {
+    if let Some(known_by) = extensions.get::<AuthenticatedKey>() {
         let _ = known_by.0.set((edge.clone(), key.clone()));
     }
 }
 
 /// Replaces a 4xx response other than 429 with a 401 if the key is deleted or expired.
-pub(super) async fn or_unknown(mut request: Request, next: Next) -> Response {
-    let (known_by, uri) = (KnownBy::default(), request.uri().clone());
+pub(super) async fn recheck_key(mut request: Request, next: Next) -> Response {
+    let (known_by, uri) = (AuthenticatedKey::default(), request.uri().clone());
     request.extensions_mut().insert(known_by.clone());
     let response = next.run(request).await;
     let status = response.status();
@@ -40,17 +40,20 @@ pub(super) async fn or_unknown(mut request: Request, next: Next) -> Response {
     let Some((edge, key)) = known_by.0.get().filter(|_| is_refused) else {
         return response;
     };
-    let refusal = match why_dead(edge, key).await {
+    let refusal = match why_invalid(edge, key).await {
         Ok(None) => return response,
-        Ok(Some(denied)) => NotLetIn::from(denied),
+        Ok(Some(denied)) => AdmissionError::from(denied),
         Err(error) => error.into(),
     };
     let about = About { action: None, uri };
-    Refusal::from(refusal).answer(&about).into_response()
+    ScalewayError::from(refusal).answer(&about).into_response()
 }
 
 /// Looks the key up after a read barrier. `None` if it is still valid.
-async fn why_dead(edge: &Edge, key: &Lease<ApiKey>) -> Result<Option<Denied>, OperationError> {
+async fn why_invalid(
+    edge: &Edge,
+    key: &Lease<ApiKey>,
+) -> Result<Option<AuthenticationError>, OperationError> {
     let (root, deadline) = (NamespacePath::root(), edge.deadline());
     let living = edge.leases.find_now::<ApiKey>(&root, By::Id(key.id), deadline);
     if living.await?.is_some() {
@@ -64,5 +67,7 @@ async fn why_dead(edge: &Edge, key: &Lease<ApiKey>) -> Result<Option<Denied>, Op
         }
         None => None,
     };
-    Ok(Some(reminder.map_or(Denied::Unknown, |_| Denied::Expired)))
+    Ok(Some(reminder.map_or(AuthenticationError::Unknown, |_| {
+        AuthenticationError::Expired
+    })))
 }

@@ -57,11 +57,11 @@ mod versions;
 use axum::{Router, middleware::from_fn};
 use conclave_api::{Answer, Edge, routes};
 use conclave_cluster::model::Action::{Configure, Delete, DeleteVersion, Get, Info, List, Put, Restore};
-use errors::Refusal;
+use errors::ScalewayError;
 use std::sync::Arc;
 
-type Routes = routes::Routes<Refusal>;
-type Answered = Result<Answer, Refusal>;
+type Routes = routes::Routes<ScalewayError>;
+type HandlerResult = Result<Answer, ScalewayError>;
 
 /// The routes of the Scaleway API.
 pub fn router() -> Router<Arc<Edge>> {
@@ -117,9 +117,9 @@ pub fn router() -> Router<Arc<Edge>> {
         .get("/tags", List, lists::tags)
         .get("/secret-types", List, lists::types);
     Router::new()
-        .nest(PREFIX, secrets.answering_all().layer(from_fn(known::or_unknown)))
-        .route("/secret-manager/", routes::nothing::<Refusal>())
-        .route("/metadata", routes::open::<Refusal, _, _>(metadata::show))
+        .nest(PREFIX, secrets.answering_all().layer(from_fn(known::recheck_key)))
+        .route("/secret-manager/", routes::nothing::<ScalewayError>())
+        .route("/metadata", routes::open::<ScalewayError, _, _>(metadata::show))
 }
 
 /// Every path under this prefix, even an unknown one, gets a response in this API's format.

@@ -1,14 +1,14 @@
 //! Handlers that list the secrets of a project and region, browse one directory, and list tags and types.
 
 use super::{
-    Answered,
-    answers::{self, Known, Secret, uuid},
-    argument::{BadArgument, Reason},
+    HandlerResult,
+    answers::{self, Secret, SecretSummary, uuid},
+    argument::{ArgumentError, Reason},
     caller::Call,
     ephemeral::EphemeralPolicy,
-    errors::Refusal,
+    errors::ScalewayError,
     moment::time,
-    place::Place,
+    place::Location,
     query::{Page, ScalewayQuery},
     types::SecretType,
 };
@@ -19,7 +19,7 @@ use conclave_service::{
 use conclave_types::name::{Folder, Uuid};
 use serde::Serialize;
 
-pub(super) async fn secrets(call: Call, query: ScalewayQuery) -> Answered {
+pub(super) async fn secrets(call: Call, query: ScalewayQuery) -> HandlerResult {
     let place = &call.place;
     check_project(place, &query)?;
     let selection = Selection {
@@ -37,7 +37,7 @@ pub(super) async fn secrets(call: Call, query: ScalewayQuery) -> Answered {
     if !is_deleted {
         count_left_out(place, &selected);
     }
-    let secrets = selected.secrets.iter().map(Known::from);
+    let secrets = selected.secrets.iter().map(SecretSummary::from);
     Ok(answers::one(&Secrets {
         secrets: secrets.filter_map(|known| Secret::new(place, known)).collect(),
         total_count: selected.total,
@@ -46,7 +46,7 @@ pub(super) async fn secrets(call: Call, query: ScalewayQuery) -> Answered {
 
 /// Lists a directory: subdirectories first, then secrets. The project is optional, because two of the SDKs
 /// omit it by default.
-pub(super) async fn browse(call: Call, query: ScalewayQuery) -> Answered {
+pub(super) async fn browse(call: Call, query: ScalewayQuery) -> HandlerResult {
     let place = &call.place;
     names_project(place, &query)?;
     let folder = folder(&query, "prefix")?.unwrap_or_default();
@@ -65,7 +65,7 @@ pub(super) async fn browse(call: Call, query: ScalewayQuery) -> Answered {
     }))
 }
 
-pub(super) async fn tags(call: Call, query: ScalewayQuery) -> Answered {
+pub(super) async fn tags(call: Call, query: ScalewayQuery) -> HandlerResult {
     check_project(&call.place, &query)?;
     let page = query.page()?;
     let (operations, deadline) = (&call.edge.operations, call.edge.deadline());
@@ -76,7 +76,7 @@ pub(super) async fn tags(call: Call, query: ScalewayQuery) -> Answered {
     }))
 }
 
-pub(super) async fn types(call: Call, query: ScalewayQuery) -> Answered {
+pub(super) async fn types(call: Call, query: ScalewayQuery) -> HandlerResult {
     check_project(&call.place, &query)?;
     call.check_key().await?;
     let types = SecretType::ALL.map(SecretType::as_str);
@@ -166,7 +166,7 @@ impl<'a> Item<'a> {
     }
 }
 
-impl<'a> From<&'a SelectedSecret> for Known<'a> {
+impl<'a> From<&'a SelectedSecret> for SecretSummary<'a> {
     fn from(secret: &'a SelectedSecret) -> Self {
         Self {
             secret: secret.secret,
@@ -185,7 +185,7 @@ impl<'a> From<&'a SelectedSecret> for Known<'a> {
 }
 
 /// Rejects a request that names neither a project nor an organization.
-fn check_project(place: &Place, query: &ScalewayQuery) -> Result<(), Refusal> {
+fn check_project(place: &Location, query: &ScalewayQuery) -> Result<(), ScalewayError> {
     if names_project(place, query)? {
         return Ok(());
     }
@@ -194,7 +194,7 @@ fn check_project(place: &Place, query: &ScalewayQuery) -> Result<(), Refusal> {
 }
 
 /// Whether the request names a project or an organization. Fails if it is not the key's.
-fn names_project(place: &Place, query: &ScalewayQuery) -> Result<bool, Refusal> {
+fn names_project(place: &Location, query: &ScalewayQuery) -> Result<bool, ScalewayError> {
     let named = |argument: &'static str| {
         let id = query.text(argument).map(str::parse::<Uuid>).transpose();
         id.map_err(|error| Reason::Format.of(argument, error.to_string()))
@@ -203,19 +203,19 @@ fn names_project(place: &Place, query: &ScalewayQuery) -> Result<bool, Refusal> 
     if place.is_asked(project, organization) {
         Ok(project.is_some() || organization.is_some())
     } else {
-        Err(Refusal::OtherProject)
+        Err(ScalewayError::OtherProject)
     }
 }
 
 const PROJECT: &str = "project_id";
 
-fn folder(query: &ScalewayQuery, argument: &'static str) -> Result<Option<Folder>, BadArgument> {
+fn folder(query: &ScalewayQuery, argument: &'static str) -> Result<Option<Folder>, ArgumentError> {
     let folder = query.text(argument).map(Folder::new).transpose();
     folder.map_err(|unsayable| Reason::Format.of(argument, unsayable.to_string()))
 }
 
 /// Parses the parameters that listing and browsing share: tags, type, order and page.
-fn selection(query: &ScalewayQuery) -> Result<Selection, BadArgument> {
+fn selection(query: &ScalewayQuery) -> Result<Selection, ArgumentError> {
     let Page { skip, limit } = query.page()?;
     let (order, is_descending) = match query.text("order_by") {
         None | Some("name_asc") => (OrderBy::Name, false),
@@ -243,7 +243,7 @@ fn selection(query: &ScalewayQuery) -> Result<Selection, BadArgument> {
 }
 
 /// Parses the `type` filter. Clients send `unknown_type` to mean all types.
-fn kind(query: &ScalewayQuery) -> Result<Option<Kind>, BadArgument> {
+fn kind(query: &ScalewayQuery) -> Result<Option<Kind>, ArgumentError> {
     let Some(wanted) = query.text("type").filter(|wanted| *wanted != "unknown_type") else {
         return Ok(None);
     };
@@ -270,7 +270,7 @@ fn part_of<T>(all: &[T], page: Page) -> &[T] {
 
 /// Updates the gauge of secrets that this API omits, because their names cannot be expressed as a path and
 /// name.
-fn count_left_out(place: &Place, selected: &Selected) {
+fn count_left_out(place: &Location, selected: &Selected) {
     metric_definitions::show_without_path(place.project_id, &place.region, selected.left_out);
 }
 
@@ -278,7 +278,7 @@ fn count_left_out(place: &Place, selected: &Selected) {
 mod tests {
     use super::*;
 
-    fn asked(query: &str) -> Result<Selection, BadArgument> {
+    fn asked(query: &str) -> Result<Selection, ArgumentError> {
         selection(&ScalewayQuery::read(query))
     }
 

@@ -7,7 +7,7 @@ use serde::Serialize;
 /// An RFC 3339 timestamp with its original text.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 #[serde(into = "String")]
-pub(super) struct Moment {
+pub(super) struct TimeText {
     text: String,
     /// Milliseconds since the Unix epoch.
     pub(super) time_ms: u64,
@@ -18,16 +18,16 @@ pub(super) fn time(time_ms: u64) -> String {
     format!("{:.6}", timestamp(time_ms))
 }
 
-impl From<Moment> for String {
-    fn from(moment: Moment) -> Self {
+impl From<TimeText> for String {
+    fn from(moment: TimeText) -> Self {
         moment.text
     }
 }
 
-impl Moment {
+impl TimeText {
     /// Parses a timestamp. One without a zone, as Python clients may send, is UTC and gets a `Z` appended.
     pub(super) fn read(text: &str) -> Option<Self> {
-        if !is_written_so(text) {
+        if !is_strict_rfc_3339(text) {
             return None;
         }
         let (text, time) = match text.parse::<Timestamp>() {
@@ -55,7 +55,7 @@ impl Moment {
 
 /// Whether the text is strict RFC 3339, apart from an optional zone. The time library accepts many more
 /// forms, which some clients could not parse in a response.
-fn is_written_so(text: &str) -> bool {
+fn is_strict_rfc_3339(text: &str) -> bool {
     const FORM: &[u8] = b"0000-00-00T00:00:00";
     let Some((time, rest)) = text.split_at_checked(FORM.len()) else {
         return false;
@@ -106,9 +106,9 @@ mod tests {
                 1_700_000_000_000,
             ),
         ] {
-            let moment = Moment::read(sent).expect(sent);
+            let moment = TimeText::read(sent).expect(sent);
             assert_eq!((moment.as_str(), moment.time_ms), (answered, time_ms));
-            assert_eq!(Moment::read(answered), Some(moment));
+            assert_eq!(TimeText::read(answered), Some(moment));
         }
     }
 
@@ -129,7 +129,7 @@ mod tests {
             "1969-12-31T23:59:59Z",
             "\u{e9}023-11-14T22:13:20Z",
         ] {
-            assert_eq!(Moment::read(text), None, "{text}");
+            assert_eq!(TimeText::read(text), None, "{text}");
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Decodes a version's data from a request: base64, limited in size, with an optional checksum.
 
-use super::argument::{BadArgument, Reason};
+use super::argument::{ArgumentError, Reason};
 use conclave_api::base64_value;
 use conclave_types::plaintext::Plaintext;
 
@@ -13,7 +13,7 @@ pub(super) const DATA: &str = "data";
 pub(super) const DATA_CRC32: &str = "data_crc32";
 
 /// Decodes the raw JSON of `data`.
-pub(super) fn read(json: &str) -> Result<Plaintext, BadArgument> {
+pub(super) fn read(json: &str) -> Result<Plaintext, ArgumentError> {
     let data = base64_value::read(json).ok_or_else(|| {
         let help = "it has to be a text in standard base64, with its padding";
         Reason::Format.of(DATA, help)
@@ -29,7 +29,7 @@ pub(super) fn read(json: &str) -> Result<Plaintext, BadArgument> {
 }
 
 /// Verifies the data against the client's checksum.
-pub(super) fn check_crc32(data: &Plaintext, expected: u32) -> Result<(), BadArgument> {
+pub(super) fn check_crc32(data: &Plaintext, expected: u32) -> Result<(), ArgumentError> {
     if crc32fast::hash(data.as_bytes()) == expected {
         return Ok(());
     }
@@ -43,7 +43,7 @@ mod tests {
     use super::*;
     use base64::{Engine, engine::general_purpose::STANDARD};
 
-    fn of_bytes(bytes: usize) -> Result<Plaintext, BadArgument> {
+    fn of_bytes(bytes: usize) -> Result<Plaintext, ArgumentError> {
         read(&format!("\"{}\"", STANDARD.encode(vec![7; bytes])))
     }
 

@@ -6,7 +6,7 @@ use zeroize::Zeroizing;
 
 /// Why data is not PEM. Line numbers start at 1.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-pub(super) enum NoPem {
+pub(super) enum PemError {
     #[error("the data has to be PEM, and is no text")]
     NotText,
     #[error("the data has to be PEM, and no line begins a block (-----BEGIN ...-----)")]
@@ -24,8 +24,8 @@ const END: &str = "-----END ";
 const DASHES: &str = "-----";
 
 /// Accepts blocks of any kind, with explanatory text between them as `openssl` writes it.
-pub(super) fn check(data: &[u8]) -> Result<(), NoPem> {
-    let text = std::str::from_utf8(data).map_err(|_| NoPem::NotText)?;
+pub(super) fn check(data: &[u8]) -> Result<(), PemError> {
+    let text = std::str::from_utf8(data).map_err(|_| PemError::NotText)?;
     let mut lines = text.lines().enumerate();
     let mut blocks = 0;
     // Buffers for one block, allocated once because there may be many blocks.
@@ -38,9 +38,9 @@ pub(super) fn check(data: &[u8]) -> Result<(), NoPem> {
         let line = at + 1;
         base64.clear();
         let end = loop {
-            let (_, inner) = lines.next().ok_or(NoPem::NoEnd { line })?;
+            let (_, inner) = lines.next().ok_or(PemError::NoEnd { line })?;
             if inner.starts_with(BEGIN) {
-                return Err(NoPem::NoEnd { line });
+                return Err(PemError::NoEnd { line });
             }
             if inner.starts_with(DASHES) {
                 break self::label(inner, END);
@@ -52,15 +52,19 @@ pub(super) fn check(data: &[u8]) -> Result<(), NoPem> {
             base64.extend(inner.split_ascii_whitespace());
         };
         if end != Some(label) {
-            return Err(NoPem::OtherEnd { line });
+            return Err(PemError::OtherEnd { line });
         }
         let decoded = STANDARD.decode_slice(base64.as_bytes(), bytes.as_mut_slice());
         if decoded.is_err() || base64.is_empty() {
-            return Err(NoPem::NotBase64 { line });
+            return Err(PemError::NotBase64 { line });
         }
         blocks += 1;
     }
-    if blocks == 0 { Err(NoPem::NoBlock) } else { Ok(()) }
+    if blocks == 0 {
+        Err(PemError::NoBlock)
+    } else {
+        Ok(())
+    }
 }
 
 fn label<'a>(line: &'a str, kind: &str) -> Option<&'a str> {
@@ -95,26 +99,29 @@ mod tests {
     fn what_is_cut_off_or_mixed_up_is_none() {
         let second = format!("{BLOCK}-----BEGIN X-----\nAAEC\n");
         for (text, wrong) in [
-            ("", NoPem::NoBlock),
-            ("AAECAwQF", NoPem::NoBlock),
-            ("-----BEGIN X-----\nAAEC\n", NoPem::NoEnd { line: 1 }),
-            (&second, NoPem::NoEnd { line: 5 }),
+            ("", PemError::NoBlock),
+            ("AAECAwQF", PemError::NoBlock),
+            ("-----BEGIN X-----\nAAEC\n", PemError::NoEnd { line: 1 }),
+            (&second, PemError::NoEnd { line: 5 }),
             (
                 "-----BEGIN X-----\nAAEC\n-----BEGIN X-----\nAAEC\n-----END X-----",
-                NoPem::NoEnd { line: 1 },
+                PemError::NoEnd { line: 1 },
             ),
             (
                 "-----BEGIN X-----\nAAEC\n-----END Y-----",
-                NoPem::OtherEnd { line: 1 },
+                PemError::OtherEnd { line: 1 },
             ),
             (
                 "-----BEGIN X-----\n?\n-----END X-----",
-                NoPem::NotBase64 { line: 1 },
+                PemError::NotBase64 { line: 1 },
             ),
-            ("-----BEGIN X-----\n-----END X-----", NoPem::NotBase64 { line: 1 }),
+            (
+                "-----BEGIN X-----\n-----END X-----",
+                PemError::NotBase64 { line: 1 },
+            ),
         ] {
             assert_eq!(check(text.as_bytes()), Err(wrong), "{text}");
         }
-        assert_eq!(check(b"\xff"), Err(NoPem::NotText));
+        assert_eq!(check(b"\xff"), Err(PemError::NotText));
     }
 }

@@ -17,7 +17,7 @@ use tokio::time::Instant;
 
 /// The project, region and store of a request.
 #[derive(Clone)]
-pub(super) struct Place {
+pub(super) struct Location {
     pub(super) project_id: Uuid,
     pub(super) region: Arc<str>,
     /// The store that holds the region's secrets.
@@ -27,7 +27,7 @@ pub(super) struct Place {
 }
 
 /// The store that a project's region resolves to, and the preconditions under which that holds.
-pub(super) struct Led {
+pub(super) struct ResolvedRegion {
     pub(super) store: StorePath,
     /// `None` for the default mount, which needs no lookup.
     mount: Option<(Arc<KvMountPath>, Vec<Precondition>)>,
@@ -35,7 +35,7 @@ pub(super) struct Led {
     pub(super) free: Option<Namespace>,
 }
 
-impl Led {
+impl ResolvedRegion {
     /// A caller whose request succeeds only while the region resolves to this store.
     pub(super) fn bind(&self, edge: &Edge, caller: Caller) -> Caller {
         match &self.mount {
@@ -45,7 +45,7 @@ impl Led {
     }
 }
 
-impl Place {
+impl Location {
     /// The full name of the secret with this path and name.
     pub(super) fn secret(&self, path: &str, name: &str) -> Result<FullName, Unsayable> {
         Ok(self.store.secret(Folder::new(path)?.secret(name)?))
@@ -64,10 +64,10 @@ pub(super) async fn led(
     rights: &ProjectRights,
     region: &StoreName,
     deadline: Instant,
-) -> Result<Option<Led>, OperationError> {
+) -> Result<Option<ResolvedRegion>, OperationError> {
     let setec = StorePath::setec();
     if rights.namespace == setec.namespace && *region == setec.store {
-        return Ok(Some(Led {
+        return Ok(Some(ResolvedRegion {
             store: setec,
             mount: None,
             free: None,
@@ -91,18 +91,18 @@ pub(super) async fn led(
         }
     };
     let mount = Some((Arc::new(KvMountPath::of(&found)), found.by));
-    Ok(Some(Led { store, mount, free }))
+    Ok(Some(ResolvedRegion { store, mount, free }))
 }
 
 /// Creates the region's mount for its first secret, and resolves the region again.
-pub(super) async fn make_store(
+pub(super) async fn create_mount(
     edge: &Edge,
     caller: &Caller,
     rights: &ProjectRights,
     region: &StoreName,
     namespace: &Namespace,
     deadline: Instant,
-) -> Result<Option<Led>, OperationError> {
+) -> Result<Option<ResolvedRegion>, OperationError> {
     let mount = Mount {
         description: "secrets of a region in Scaleway's API".to_owned(),
         options: Some([("version".to_owned(), "2".to_owned())].into()),

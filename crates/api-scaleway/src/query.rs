@@ -2,8 +2,8 @@
 //! that way.
 
 use super::{
-    argument::{BadArgument, Reason},
-    errors::Refusal,
+    argument::{ArgumentError, Reason},
+    errors::ScalewayError,
 };
 use axum::extract::FromRequestParts;
 use conclave_api::query::Query;
@@ -22,9 +22,9 @@ pub(super) struct Page {
 }
 
 impl<S: Sync> FromRequestParts<S> for ScalewayQuery {
-    type Rejection = Refusal;
+    type Rejection = ScalewayError;
 
-    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Refusal> {
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, ScalewayError> {
         Ok(Self::read(parts.uri.query().unwrap_or_default()))
     }
 }
@@ -50,7 +50,7 @@ impl ScalewayQuery {
     }
 
     /// A boolean parameter. Python's `True` and `False` are accepted too.
-    pub(super) fn flag(&self, name: &'static str) -> Result<Option<bool>, BadArgument> {
+    pub(super) fn flag(&self, name: &'static str) -> Result<Option<bool>, ArgumentError> {
         let flag = |text: &str| match text {
             "true" | "True" | "1" => Ok(true),
             "false" | "False" | "0" => Ok(false),
@@ -60,7 +60,7 @@ impl ScalewayQuery {
     }
 
     /// Parses `page` and `page_size`. Pages are numbered from 1.
-    pub(super) fn page(&self) -> Result<Page, BadArgument> {
+    pub(super) fn page(&self) -> Result<Page, ArgumentError> {
         let number = self.number("page")?.unwrap_or(1);
         if number == 0 {
             return Err(Reason::Constraint.of("page", "the first page is 1"));
@@ -80,7 +80,7 @@ impl ScalewayQuery {
         })
     }
 
-    fn number(&self, name: &'static str) -> Result<Option<u32>, BadArgument> {
+    fn number(&self, name: &'static str) -> Result<Option<u32>, ArgumentError> {
         let number = |text: &str| {
             let is_number = text.bytes().all(|digit| digit.is_ascii_digit());
             let number = is_number.then(|| text.parse().ok()).flatten();

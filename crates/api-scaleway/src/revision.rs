@@ -1,12 +1,12 @@
 //! Parses the revision in a request's path.
 
-use super::argument::{BadArgument, Reason};
+use super::argument::{ArgumentError, Reason};
 use conclave_cluster::{command::Which, model::Version};
 
 const ARGUMENT: &str = "revision";
 
 /// Parses `latest`, `latest_enabled` or a version number.
-pub(super) fn read(text: &str) -> Result<Which, BadArgument> {
+pub(super) fn read(text: &str) -> Result<Which, ArgumentError> {
     const FORMS: &str = "`latest`, `latest_enabled` or a whole number from 1 to 4294967295";
     match text {
         "latest" => return Ok(Which::Highest),

@@ -1,11 +1,11 @@
 //! Parses the body of a request that creates or updates a secret.
 
 use super::{
-    argument::{BadArgument, Reason},
+    argument::{ArgumentError, Reason},
     body::ScalewayBody,
     ephemeral::EphemeralPolicy,
-    errors::Refusal,
-    place::Place,
+    errors::ScalewayError,
+    place::Location,
     types::SecretType,
 };
 use conclave_service::operations::{Configuration, OperationError, SecretFacts};
@@ -13,7 +13,7 @@ use conclave_types::name::{Folder, FullName, Uuid};
 use std::collections::BTreeSet;
 
 /// The updatable fields of a secret. Absent ones stay unchanged.
-pub(super) struct Said {
+pub(super) struct SecretFields {
     name: Option<String>,
     folder: Option<Folder>,
     description: Option<String>,
@@ -29,9 +29,9 @@ pub(super) struct NewSecret {
 }
 
 impl NewSecret {
-    pub(super) fn read(fields: &ScalewayBody, place: &Place) -> Result<Self, Refusal> {
+    pub(super) fn read(fields: &ScalewayBody, place: &Location) -> Result<Self, ScalewayError> {
         check_project(fields, place)?;
-        let said = Said::read(fields, place)?;
+        let said = SecretFields::read(fields, place)?;
         let name = said
             .name
             .as_deref()
@@ -47,10 +47,10 @@ impl NewSecret {
     }
 }
 
-impl Said {
-    pub(super) fn read(fields: &ScalewayBody, place: &Place) -> Result<Self, Refusal> {
+impl SecretFields {
+    pub(super) fn read(fields: &ScalewayBody, place: &Location) -> Result<Self, ScalewayError> {
         // The name and the path are checked separately, so that the error names the right argument.
-        let check_new = |argument, folder: &Folder, name: &str| -> Result<(), Refusal> {
+        let check_new = |argument, folder: &Folder, name: &str| -> Result<(), ScalewayError> {
             let checked = place.store.secret(folder.secret(name)?).check_new();
             checked.map_err(|error| Reason::Format.of(argument, error.to_string()).into())
         };
@@ -81,7 +81,7 @@ impl Said {
     /// Applies these fields to the secret's current configuration.
     pub(super) fn apply(
         &self,
-        place: &Place,
+        place: &Location,
         present: &SecretFacts,
     ) -> Result<Configuration, OperationError> {
         let mut wanted = Configuration::of(present);
@@ -113,7 +113,7 @@ impl Said {
 }
 
 /// Checks `project_id`. It is required, although a key can create secrets only in its own project.
-fn check_project(fields: &ScalewayBody, place: &Place) -> Result<(), Refusal> {
+fn check_project(fields: &ScalewayBody, place: &Location) -> Result<(), ScalewayError> {
     const PROJECT: &str = "project_id";
     let own = place.project_id;
     let said = fields.text(PROJECT)?;
@@ -134,12 +134,12 @@ fn check_project(fields: &ScalewayBody, place: &Place) -> Result<(), Refusal> {
     if place.is_asked(Some(project), None) {
         Ok(())
     } else {
-        Err(Refusal::OtherProject)
+        Err(ScalewayError::OtherProject)
     }
 }
 
 /// The secret's type as the `kind` that other APIs see. Opaque is stored as no kind.
-fn kind(fields: &ScalewayBody) -> Result<&'static str, BadArgument> {
+fn kind(fields: &ScalewayBody) -> Result<&'static str, ArgumentError> {
     let said = fields.text("type")?;
     let known = SecretType::parse(said.as_ref().map_or("", |said| said.as_str()));
     match known {
@@ -153,7 +153,7 @@ fn kind(fields: &ScalewayBody) -> Result<&'static str, BadArgument> {
 }
 
 /// Validates tags and removes duplicates. Their order is preserved, because clients compare it.
-fn checked_tags(tags: Vec<String>) -> Result<Vec<String>, BadArgument> {
+fn checked_tags(tags: Vec<String>) -> Result<Vec<String>, ArgumentError> {
     if tags.iter().any(|tag| tag.is_empty()) {
         return Err(Reason::Constraint.of("tags", "no tag is empty"));
     }

@@ -1,20 +1,20 @@
 //! Handlers that create, read, update and delete secrets.
 
 use super::{
-    Answered,
-    address::OfSecret,
+    HandlerResult,
+    address::SecretParam,
     answers::{self, Secret},
     argument::Reason,
     body::ScalewayBody,
     caller::Call,
     ephemeral::RESTORABLE_MS,
-    errors::Refusal,
-    said::{NewSecret, Said},
+    errors::ScalewayError,
+    said::{NewSecret, SecretFields},
 };
 use conclave_service::operations::{Change, Configuration, Configure, OperationError, SecretFacts, Seen};
 use conclave_types::name::{Folder, FullName};
 
-pub(super) async fn create(call: Call, fields: ScalewayBody) -> Answered {
+pub(super) async fn create(call: Call, fields: ScalewayBody) -> HandlerResult {
     let NewSecret { name, configuration } = NewSecret::read(&fields, &call.place)?;
     let (operations, deadline) = (&call.edge.operations, call.edge.deadline());
     match operations
@@ -26,15 +26,15 @@ pub(super) async fn create(call: Call, fields: ScalewayBody) -> Answered {
     }
 }
 
-pub(super) async fn show(call: Call, secret: OfSecret) -> Answered {
+pub(super) async fn show(call: Call, secret: SecretParam) -> HandlerResult {
     shown(&call, &look(&call, secret).await?)
 }
 
-pub(super) async fn change(call: Call, secret: OfSecret, fields: ScalewayBody) -> Answered {
-    let said = Said::read(&fields, &call.place)?;
+pub(super) async fn change(call: Call, secret: SecretParam, fields: ScalewayBody) -> HandlerResult {
+    let said = SecretFields::read(&fields, &call.place)?;
     let configure = |present: &SecretFacts| said.apply(&call.place, present);
     match configured(&call, secret, &configure).await {
-        Err(Refusal::Operation(OperationError::AlreadyExists)) => {
+        Err(ScalewayError::Operation(OperationError::AlreadyExists)) => {
             let present = look(&call, secret).await?.secret;
             let name = configure(&present)?.name.unwrap_or(present.name);
             Err(taken(&call, &name, TAKE_ANOTHER).await)
@@ -44,7 +44,7 @@ pub(super) async fn change(call: Call, secret: OfSecret, fields: ScalewayBody) -
 }
 
 /// Schedules the secret for deletion. It can be restored for seven days.
-pub(super) async fn delete(call: Call, secret: OfSecret) -> Answered {
+pub(super) async fn delete(call: Call, secret: SecretParam) -> HandlerResult {
     let change = Change::Remove {
         recoverable_ms: RESTORABLE_MS,
     };
@@ -59,9 +59,9 @@ pub(super) async fn delete(call: Call, secret: OfSecret) -> Answered {
     }
 }
 
-pub(super) async fn restore(call: Call, secret: OfSecret) -> Answered {
+pub(super) async fn restore(call: Call, secret: SecretParam) -> HandlerResult {
     match changed(&call, secret, Change::Restore).await {
-        Err(Refusal::Operation(OperationError::AlreadyExists)) => {
+        Err(ScalewayError::Operation(OperationError::AlreadyExists)) => {
             let name = look(&call, secret).await?.secret.name;
             Err(taken(&call, &name, "rename or delete that one first").await)
         }
@@ -69,16 +69,16 @@ pub(super) async fn restore(call: Call, secret: OfSecret) -> Answered {
     }
 }
 
-pub(super) async fn protect(call: Call, secret: OfSecret) -> Answered {
+pub(super) async fn protect(call: Call, secret: SecretParam) -> HandlerResult {
     configured(&call, secret, &protecting(true)).await
 }
 
-pub(super) async fn unprotect(call: Call, secret: OfSecret) -> Answered {
+pub(super) async fn unprotect(call: Call, secret: SecretParam) -> HandlerResult {
     configured(&call, secret, &protecting(false)).await
 }
 
 /// Adds a product to the secret's `used_by`. No product runs here, so that grants nothing.
-pub(super) async fn add_owner(call: Call, secret: OfSecret, fields: ScalewayBody) -> Answered {
+pub(super) async fn add_owner(call: Call, secret: SecretParam, fields: ScalewayBody) -> HandlerResult {
     let product = product(&fields)?;
     let add = |present: &SecretFacts| {
         let mut wanted = Configuration::of(present);
@@ -101,7 +101,7 @@ const OWNERS_MAX: usize = 16;
 const PRODUCT_BYTES_MAX: usize = 64;
 
 /// The product that a request names. Any identifier is accepted, because the SDKs' list of products grows.
-fn product(fields: &ScalewayBody) -> Result<Option<String>, Refusal> {
+fn product(fields: &ScalewayBody) -> Result<Option<String>, ScalewayError> {
     const PRODUCT: &str = "product";
     let product = fields
         .text(PRODUCT)?
@@ -126,13 +126,13 @@ fn protecting(protected: bool) -> impl Fn(&SecretFacts) -> Result<Configuration,
 /// Computes a secret's new configuration from its current one.
 type ConfigurePresent<'a> = dyn Fn(&SecretFacts) -> Result<Configuration, OperationError> + Send + Sync + 'a;
 
-async fn configured(call: &Call, secret: OfSecret, configure: &ConfigurePresent<'_>) -> Answered {
+async fn configured(call: &Call, secret: SecretParam, configure: &ConfigurePresent<'_>) -> HandlerResult {
     let configure = |present: Option<&SecretFacts>| configure(present.ok_or(OperationError::NotFound)?);
     let configure: &Configure<'_> = &configure;
     changed(call, secret, Change::Configure(configure)).await
 }
 
-async fn changed(call: &Call, secret: OfSecret, change: Change<'_>) -> Answered {
+async fn changed(call: &Call, secret: SecretParam, change: Change<'_>) -> HandlerResult {
     let (operations, deadline) = (&call.edge.operations, call.edge.deadline());
     let target = secret.at(&call.place);
     let seen = operations
@@ -141,14 +141,14 @@ async fn changed(call: &Call, secret: OfSecret, change: Change<'_>) -> Answered 
     shown(call, &seen)
 }
 
-async fn look(call: &Call, secret: OfSecret) -> Result<Seen, OperationError> {
+async fn look(call: &Call, secret: SecretParam) -> Result<Seen, OperationError> {
     let (operations, deadline) = (&call.edge.operations, call.edge.deadline());
     operations
         .look(&call.caller, secret.at(&call.place), deadline)
         .await
 }
 
-fn shown(call: &Call, seen: &Seen) -> Answered {
+fn shown(call: &Call, seen: &Seen) -> HandlerResult {
     // A secret whose name this API cannot express does not exist for its clients.
     let secret = Secret::new(&call.place, seen.into()).ok_or(OperationError::NotFound)?;
     Ok(answers::one(&secret))
@@ -157,7 +157,7 @@ fn shown(call: &Call, seen: &Seen) -> Answered {
 const TAKE_ANOTHER: &str = "choose another name or path, or add a version to that secret";
 
 /// The error for a name that is taken. It includes the other secret's ID if the caller may see it.
-async fn taken(call: &Call, name: &FullName, instead: &str) -> Refusal {
+async fn taken(call: &Call, name: &FullName, instead: &str) -> ScalewayError {
     let (operations, deadline) = (&call.edge.operations, call.edge.deadline());
     let seen = operations.look(&call.caller, name, deadline).await;
     let id = seen.map_or_else(
@@ -166,5 +166,5 @@ async fn taken(call: &Call, name: &FullName, instead: &str) -> Refusal {
     );
     let folder = Folder::of(&name.name).map_or_else(String::new, |(folder, _)| folder.to_string());
     let help = format!("the folder {folder} has a secret of this name: {instead}");
-    Refusal::Taken { id, help }
+    ScalewayError::Taken { id, help }
 }

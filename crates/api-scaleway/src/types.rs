@@ -24,12 +24,12 @@ pub(super) enum SecretType {
 
 /// Data that does not match the secret's type. The message names fields but never quotes their values.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) struct NotOfType {
+pub(super) struct SecretTypeError {
     secret_type: SecretType,
     because: String,
 }
 
-impl fmt::Display for NotOfType {
+impl fmt::Display for SecretTypeError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
@@ -77,21 +77,21 @@ impl SecretType {
     }
 
     /// Validates a version's data.
-    pub(super) fn check(self, data: &[u8]) -> Result<(), NotOfType> {
+    pub(super) fn check(self, data: &[u8]) -> Result<(), SecretTypeError> {
         let checked = match self {
             Self::Opaque => Ok(()),
             Self::Certificate => pem::check(data).map_err(|wrong| wrong.to_string()),
-            Self::KeyValue => Flat::read(data).map(drop),
+            Self::KeyValue => FlatObject::read(data).map(drop),
             Self::BasicCredentials => {
-                Flat::read(data).and_then(|flat| flat.has_texts(&["username", "password"]))
+                FlatObject::read(data).and_then(|flat| flat.has_texts(&["username", "password"]))
             }
-            Self::DatabaseCredentials => Flat::read(data).and_then(|flat| database(&flat)),
-            Self::SshKey => Flat::read(data).and_then(|flat| {
+            Self::DatabaseCredentials => FlatObject::read(data).and_then(|flat| database(&flat)),
+            Self::SshKey => FlatObject::read(data).and_then(|flat| {
                 let key = flat.text("ssh_private_key")?;
                 not_empty(&key, "ssh_private_key")
             }),
         };
-        checked.map_err(|because| NotOfType {
+        checked.map_err(|because| SecretTypeError {
             secret_type: self,
             because,
         })
@@ -99,9 +99,9 @@ impl SecretType {
 }
 
 /// A JSON object whose fields are strings, numbers or booleans.
-struct Flat(Object);
+struct FlatObject(Object);
 
-impl Flat {
+impl FlatObject {
     fn read(data: &[u8]) -> Result<Self, String> {
         let object = Object::parse(data)
             .map_err(|error| format!("the data has to be a JSON object that is not nested, and {error}"))?;
@@ -140,7 +140,7 @@ fn shown(name: &str) -> String {
     }
 }
 
-fn database(flat: &Flat) -> Result<(), String> {
+fn database(flat: &FlatObject) -> Result<(), String> {
     flat.has_texts(&["username", "password", "host", "dbname"])?;
     let engine = flat.text("engine")?.to_ascii_lowercase();
     // Scaleway's managed databases have engine names such as "PostgreSQL-15", which users copy.

@@ -1,14 +1,14 @@
 //! Handlers that create, read, update and delete a secret's versions.
 
 use super::{
-    Answered,
-    address::{OfSecret, OfVersion},
+    HandlerResult,
+    address::{SecretParam, VersionParams},
     answers::{self, Version},
-    argument::{BadArgument, Reason},
+    argument::{ArgumentError, Reason},
     body::ScalewayBody,
     caller::Call,
     ephemeral::{EphemeralProperties, RESTORABLE_MS},
-    errors::Refusal,
+    errors::ScalewayError,
     payload,
     query::ScalewayQuery,
     types::SecretType,
@@ -26,13 +26,13 @@ use serde::Serialize;
 
 /// One page of versions.
 #[derive(Serialize)]
-struct Listed<'a> {
+struct VersionList<'a> {
     versions: &'a [Version<'a>],
     total_count: usize,
 }
 
 /// Lists versions, newest first. Destroyed ones are included only if the `status` filter asks for them.
-pub(super) async fn list(call: Call, secret: OfSecret, query: ScalewayQuery) -> Answered {
+pub(super) async fn list(call: Call, secret: SecretParam, query: ScalewayQuery) -> HandlerResult {
     let page = query.page()?;
     let statuses = statuses(&query)?;
     let (operations, deadline) = (&call.edge.operations, call.edge.deadline());
@@ -48,15 +48,15 @@ pub(super) async fn list(call: Call, secret: OfSecret, query: ScalewayQuery) -> 
     let versions: Vec<Version<'_>> = versions.filter(is_wanted).collect();
     let from = page.skip.min(versions.len());
     let to = page.skip.saturating_add(page.limit).min(versions.len());
-    Ok(answers::one(&Listed {
+    Ok(answers::one(&VersionList {
         versions: &versions[from..to],
         total_count: versions.len(),
     }))
 }
 
 /// Creates a version and activates it for all APIs.
-pub(super) async fn create(call: Call, secret: OfSecret, fields: ScalewayBody) -> Answered {
-    let said = Said::read(&fields)?;
+pub(super) async fn create(call: Call, secret: SecretParam, fields: ScalewayBody) -> HandlerResult {
+    let said = CreateVersionRequest::read(&fields)?;
     let (operations, deadline) = (&call.edge.operations, call.edge.deadline());
     let rules = Rules {
         disable_previous: said.disables_previous,
@@ -76,13 +76,13 @@ pub(super) async fn create(call: Call, secret: OfSecret, fields: ScalewayBody) -
     let written = operations.write(&call.caller, secret.at(&call.place), new, &rules, deadline);
     let written = written.await.map_err(|error| match error {
         OperationError::Invalid(why) => Reason::Format.of(payload::DATA, why).into(),
-        error => Refusal::from(error),
+        error => ScalewayError::from(error),
     })?;
     let version = Version::new(&call.place, &written.secret, &written.version, true);
     Ok(answers::one(&version))
 }
 
-pub(super) async fn show(call: Call, version: OfVersion) -> Answered {
+pub(super) async fn show(call: Call, version: VersionParams) -> HandlerResult {
     let (operations, deadline) = (&call.edge.operations, call.edge.deadline());
     let secret = version.secret.at(&call.place);
     let seen = operations.look(&call.caller, secret, deadline).await?;
@@ -90,7 +90,7 @@ pub(super) async fn show(call: Call, version: OfVersion) -> Answered {
 }
 
 /// Updates a version. Absent fields stay unchanged, and `ephemeral_properties` is replaced as a whole.
-pub(super) async fn change(call: Call, version: OfVersion, fields: ScalewayBody) -> Answered {
+pub(super) async fn change(call: Call, version: VersionParams, fields: ScalewayBody) -> HandlerResult {
     let description = fields.text("description")?;
     let properties = fields.object("ephemeral_properties")?;
     let properties = properties.map(|properties| EphemeralProperties::read(&properties));
@@ -115,33 +115,33 @@ pub(super) async fn change(call: Call, version: OfVersion, fields: ScalewayBody)
 }
 
 /// Schedules a version for deletion. It can be restored for seven days, and its number is never reused.
-pub(super) async fn delete(call: Call, version: OfVersion) -> Answered {
+pub(super) async fn delete(call: Call, version: VersionParams) -> HandlerResult {
     let recoverable_ms = Some(RESTORABLE_MS);
     switched(&call, version, VersionChange::Delete { recoverable_ms }).await?;
     Ok(answers::done())
 }
 
 /// A version keeps limits that are still running. Otherwise it gets those of the secret's current policy.
-pub(super) async fn enable(call: Call, version: OfVersion) -> Answered {
+pub(super) async fn enable(call: Call, version: VersionParams) -> HandlerResult {
     switched(&call, version, VersionChange::Enable).await
 }
 
 /// Disables a version. If it was the newest, readers get the previous one.
-pub(super) async fn disable(call: Call, version: OfVersion) -> Answered {
+pub(super) async fn disable(call: Call, version: VersionParams) -> HandlerResult {
     switched(&call, version, VersionChange::Disable).await
 }
 
-pub(super) async fn restore(call: Call, version: OfVersion) -> Answered {
+pub(super) async fn restore(call: Call, version: VersionParams) -> HandlerResult {
     switched(&call, version, VersionChange::Undelete).await
 }
 
-async fn switched(call: &Call, version: OfVersion, change: VersionChange) -> Answered {
+async fn switched(call: &Call, version: VersionParams, change: VersionChange) -> HandlerResult {
     let which = version.which;
     changed(call, version, Change::Switch { which, change }).await
 }
 
 /// Applies a change and responds with the changed version, which `latest_enabled` may no longer name.
-async fn changed(call: &Call, version: OfVersion, change: Change<'_>) -> Answered {
+async fn changed(call: &Call, version: VersionParams, change: Change<'_>) -> HandlerResult {
     let (operations, deadline) = (&call.edge.operations, call.edge.deadline());
     let secret = version.secret.at(&call.place);
     let seen = operations
@@ -150,7 +150,7 @@ async fn changed(call: &Call, version: OfVersion, change: Change<'_>) -> Answere
     shown(call, &seen, seen.changed.map_or(version.which, Which::Number))
 }
 
-fn shown(call: &Call, seen: &Seen, which: Which) -> Answered {
+fn shown(call: &Call, seen: &Seen, which: Which) -> HandlerResult {
     let version = pick(seen, which).ok_or(OperationError::VersionNotFound)?;
     Ok(answers::one(&of(call, seen, version)))
 }
@@ -182,7 +182,7 @@ fn is_deleted(version: &VersionFacts) -> bool {
 const DELETED: &str = "deleted";
 
 /// Parses the `status` filter. Empty if there is none.
-fn statuses(query: &ScalewayQuery) -> Result<Vec<&str>, BadArgument> {
+fn statuses(query: &ScalewayQuery) -> Result<Vec<&str>, ArgumentError> {
     const STATUS: &str = "status";
     const KNOWN: [&str; 4] = ["enabled", "disabled", "scheduled_for_deletion", DELETED];
     let asked = query.texts(STATUS).filter(|status| *status != "unknown_status");
@@ -194,14 +194,14 @@ fn statuses(query: &ScalewayQuery) -> Result<Vec<&str>, BadArgument> {
 }
 
 /// The body of a request that creates a version.
-struct Said {
+struct CreateVersionRequest {
     data: Plaintext,
     metadata: VersionMetadata,
     disables_previous: bool,
 }
 
-impl Said {
-    fn read(fields: &ScalewayBody) -> Result<Self, Refusal> {
+impl CreateVersionRequest {
+    fn read(fields: &ScalewayBody) -> Result<Self, ScalewayError> {
         let description = fields.text("description")?;
         let disables_previous = fields.flag("disable_previous")?.unwrap_or_default();
         let crc32 = fields.number(payload::DATA_CRC32)?;
@@ -223,7 +223,7 @@ impl Said {
 }
 
 /// The error for a missing `data`. Scaleway's quickstart calls the field `your-data`, and users copy that.
-fn missing_data(fields: &ScalewayBody) -> BadArgument {
+fn missing_data(fields: &ScalewayBody) -> ArgumentError {
     let others = fields.others(&[
         "description",
         "disable_previous",

@@ -3,8 +3,8 @@
 //! authorizes the operation.
 
 use super::{
-    errors::{Failure, WrongForm},
-    requests::{Malformed, Request},
+    errors::{HeaderError, SetecError},
+    requests::{ParseError, Request},
 };
 use axum::extract::{self, FromRequest};
 use conclave_api::{Edge, admission, body};
@@ -23,9 +23,9 @@ pub(super) struct Call {
 }
 
 impl FromRequest<Arc<Edge>> for Call {
-    type Rejection = Failure;
+    type Rejection = SetecError;
 
-    async fn from_request(request: extract::Request, edge: &Arc<Edge>) -> Result<Self, Failure> {
+    async fn from_request(request: extract::Request, edge: &Arc<Edge>) -> Result<Self, SetecError> {
         let (parts, _) = request.into_parts();
         check_form(&parts.method, &parts.headers)?;
         let arrival = Arrival::of(&parts.extensions);
@@ -41,19 +41,19 @@ impl FromRequest<Arc<Edge>> for Call {
 
 impl Call {
     /// Parses the body.
-    pub(super) fn request(&self) -> Result<Request, Malformed> {
+    pub(super) fn request(&self) -> Result<Request, ParseError> {
         Request::parse(&self.body)
     }
 
     /// Validates the body of `list`, which may be empty.
-    pub(super) fn listing(&self) -> Result<(), Malformed> {
+    pub(super) fn listing(&self) -> Result<(), ParseError> {
         Request::parse_list(&self.body)
     }
 }
 
-pub(super) fn check_form(method: &Method, headers: &HeaderMap) -> Result<(), WrongForm> {
+pub(super) fn check_form(method: &Method, headers: &HeaderMap) -> Result<(), HeaderError> {
     if method != Method::POST {
-        return Err(WrongForm(
+        return Err(HeaderError(
             StatusCode::BAD_REQUEST,
             "only POST requests are allowed",
         ));
@@ -66,11 +66,11 @@ pub(super) fn check_form(method: &Method, headers: &HeaderMap) -> Result<(), Wro
         .unwrap_or_default();
     if !media_type.trim().eq_ignore_ascii_case("application/json") {
         let message = "the content type must be application/json";
-        return Err(WrongForm(StatusCode::BAD_REQUEST, message));
+        return Err(HeaderError(StatusCode::BAD_REQUEST, message));
     }
     if headers.get(NO_BROWSERS).map(|value| value.as_bytes()) != Some(NO_BROWSERS_VALUE.as_bytes()) {
         let message = "access denied: the header Sec-X-Tailscale-No-Browsers: setec is missing";
-        return Err(WrongForm(StatusCode::FORBIDDEN, message));
+        return Err(HeaderError(StatusCode::FORBIDDEN, message));
     }
     Ok(())
 }
@@ -89,7 +89,7 @@ mod tests {
             );
         }
         let checked = check_form(&method.parse().unwrap(), &map);
-        checked.err().map(|WrongForm(status, _)| status.as_u16())
+        checked.err().map(|HeaderError(status, _)| status.as_u16())
     }
 
     #[test]

@@ -4,7 +4,7 @@
 //! taken, and 500 for everything else. Conclave adds 429 for rate limits and 503 for overload. The body is
 //! the reason in plain text, and `Retry-After` is set if a retry may help.
 
-use super::requests::Malformed;
+use super::requests::ParseError;
 use axum::response::{IntoResponse, Response};
 use conclave_api::{Answer, admission::NotAdmitted, retry};
 use conclave_server::BodyError;
@@ -15,21 +15,21 @@ const LOG_TARGET: &str = "conclave::api::setec::errors";
 
 /// A wrong HTTP method or header, with the status and message to respond with.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct WrongForm(pub(super) StatusCode, pub(super) &'static str);
+pub(super) struct HeaderError(pub(super) StatusCode, pub(super) &'static str);
 
 /// Why a setec API request failed.
-pub(super) enum Failure {
-    Form(WrongForm),
+pub(super) enum SetecError {
+    Form(HeaderError),
     NotAdmitted(NotAdmitted),
     Body(BodyError),
-    Malformed(Malformed),
+    Malformed(ParseError),
     Operation(OperationError),
 }
 
-impl IntoResponse for Failure {
+impl IntoResponse for SetecError {
     fn into_response(self) -> Response {
         let answer = match self {
-            Self::Form(WrongForm(status, message)) => Answer::text(status, message),
+            Self::Form(HeaderError(status, message)) => Answer::text(status, message),
             Self::NotAdmitted(refusal) => not_admitted(&refusal),
             Self::Body(error @ BodyError::TooSlow { .. }) => {
                 Answer::text(StatusCode::REQUEST_TIMEOUT, &error.to_string())
@@ -42,31 +42,31 @@ impl IntoResponse for Failure {
     }
 }
 
-impl From<WrongForm> for Failure {
-    fn from(wrong: WrongForm) -> Self {
+impl From<HeaderError> for SetecError {
+    fn from(wrong: HeaderError) -> Self {
         Self::Form(wrong)
     }
 }
 
-impl From<NotAdmitted> for Failure {
+impl From<NotAdmitted> for SetecError {
     fn from(refusal: NotAdmitted) -> Self {
         Self::NotAdmitted(refusal)
     }
 }
 
-impl From<BodyError> for Failure {
+impl From<BodyError> for SetecError {
     fn from(error: BodyError) -> Self {
         Self::Body(error)
     }
 }
 
-impl From<Malformed> for Failure {
-    fn from(error: Malformed) -> Self {
+impl From<ParseError> for SetecError {
+    fn from(error: ParseError) -> Self {
         Self::Malformed(error)
     }
 }
 
-impl From<OperationError> for Failure {
+impl From<OperationError> for SetecError {
     fn from(error: OperationError) -> Self {
         Self::Operation(error)
     }

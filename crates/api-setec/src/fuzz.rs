@@ -25,9 +25,9 @@ fn bodies() {
         r#"{"Value":"","Version":4294967295,"UpdateIfChanged":null}"#,
     ];
     explore!("bodies", seeds, |input: &[u8]| {
-        let read = in_bounded_memory(input.len(), || Request::parse(input).map(Read::of));
-        if let Some(plainly) = plainly(input) {
-            assert_eq!(read.as_ref().ok(), plainly.as_ref());
+        let read = in_bounded_memory(input.len(), || Request::parse(input).map(ParsedFields::of));
+        if let Some(reference_parse) = reference_parse(input) {
+            assert_eq!(read.as_ref().ok(), reference_parse.as_ref());
         }
         let is_blank = input.iter().all(u8::is_ascii_whitespace);
         assert_eq!(Request::parse_list(input).is_ok(), is_blank || read.is_ok());
@@ -63,14 +63,14 @@ fn forms() {
 
 /// The parsed fields of a body.
 #[derive(PartialEq, Eq, Debug)]
-struct Read {
+struct ParsedFields {
     name: Option<String>,
     version: u32,
     update_if_changed: bool,
     value: Vec<u8>,
 }
 
-impl Read {
+impl ParsedFields {
     fn of(request: Request) -> Self {
         let name = request.name().ok();
         Self {
@@ -84,7 +84,7 @@ impl Read {
 
 /// The reference parser, which builds a whole JSON value. Returns `None` if that fails, which invalid strings
 /// or numbers in ignored fields can cause.
-fn plainly(body: &[u8]) -> Option<Option<Read>> {
+fn reference_parse(body: &[u8]) -> Option<Option<ParsedFields>> {
     let fields = match serde_json::from_slice::<Option<Pairs>>(body) {
         Ok(fields) => fields.unwrap_or_default().0,
         Err(_) => return None,
@@ -110,7 +110,7 @@ fn plainly(body: &[u8]) -> Option<Option<Read>> {
             Some(_) => return None,
         };
         let is_name = (1..=1024).contains(&name.len()) && !name.chars().any(char::is_control);
-        Some(Read {
+        Some(ParsedFields {
             name: is_name.then_some(name),
             version: match version {
                 None => 0,

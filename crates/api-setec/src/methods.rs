@@ -1,22 +1,22 @@
 //! The handlers of setec's eight methods.
 
-use super::{answers, call::Call, errors::Failure};
+use super::{answers, call::Call, errors::SetecError};
 use conclave_api::Answer;
 use conclave_cluster::command::Which;
 use conclave_service::operations::Polled;
 use conclave_types::name::StorePath;
 use hyper::StatusCode;
 
-type Answered = Result<Answer, Failure>;
+type HandlerResult = Result<Answer, SetecError>;
 
-pub(super) async fn list(call: Call) -> Answered {
+pub(super) async fn list(call: Call) -> HandlerResult {
     call.listing()?;
     let (store, deadline) = (StorePath::setec(), call.edge.deadline());
     let infos = call.edge.operations.list(&call.caller, &store, deadline).await?;
     Ok(answers::list(&infos))
 }
 
-pub(super) async fn get(call: Call) -> Answered {
+pub(super) async fn get(call: Call) -> HandlerResult {
     let request = call.request()?;
     let (name, deadline) = (request.name()?, call.edge.deadline());
     let operations = &call.edge.operations;
@@ -34,14 +34,14 @@ pub(super) async fn get(call: Call) -> Answered {
     })
 }
 
-pub(super) async fn info(call: Call) -> Answered {
+pub(super) async fn info(call: Call) -> HandlerResult {
     let name = call.request()?.name()?;
     let deadline = call.edge.deadline();
     let info = call.edge.operations.info(&call.caller, &name, deadline).await?;
     Ok(answers::info(&info))
 }
 
-pub(super) async fn put(call: Call) -> Answered {
+pub(super) async fn put(call: Call) -> HandlerResult {
     let request = call.request()?;
     let (name, value) = (request.name()?, request.into_value());
     let deadline = call.edge.deadline();
@@ -53,7 +53,7 @@ pub(super) async fn put(call: Call) -> Answered {
     Ok(answers::version(put.version))
 }
 
-pub(super) async fn create_version(call: Call) -> Answered {
+pub(super) async fn create_version(call: Call) -> HandlerResult {
     let request = call.request()?;
     let (name, version, value) = (request.name()?, request.version()?, request.into_value());
     let deadline = call.edge.deadline();
@@ -64,7 +64,7 @@ pub(super) async fn create_version(call: Call) -> Answered {
     Ok(answers::null())
 }
 
-pub(super) async fn activate(call: Call) -> Answered {
+pub(super) async fn activate(call: Call) -> HandlerResult {
     let request = call.request()?;
     let (name, version) = (request.name()?, request.version()?);
     let deadline = call.edge.deadline();
@@ -75,14 +75,14 @@ pub(super) async fn activate(call: Call) -> Answered {
     Ok(answers::null())
 }
 
-pub(super) async fn delete(call: Call) -> Answered {
+pub(super) async fn delete(call: Call) -> HandlerResult {
     let name = call.request()?.name()?;
     let deadline = call.edge.deadline();
     call.edge.operations.delete(&call.caller, &name, deadline).await?;
     Ok(answers::null())
 }
 
-pub(super) async fn delete_version(call: Call) -> Answered {
+pub(super) async fn delete_version(call: Call) -> HandlerResult {
     let request = call.request()?;
     let (name, version) = (request.name()?, request.version()?);
     let deadline = call.edge.deadline();

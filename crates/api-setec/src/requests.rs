@@ -27,15 +27,15 @@ pub(super) struct Request {
 /// Why a body is invalid. The message names the field.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("invalid request: {0}")]
-pub(super) struct Malformed(String);
+pub(super) struct ParseError(String);
 
 impl Request {
-    pub(super) fn parse(body: &[u8]) -> Result<Self, Malformed> {
+    pub(super) fn parse(body: &[u8]) -> Result<Self, ParseError> {
         if std::str::from_utf8(body).is_err() {
-            return Err(Malformed("the body is not UTF-8".to_owned()));
+            return Err(ParseError("the body is not UTF-8".to_owned()));
         }
         let fields: Option<Fields> = serde_json::from_slice(body).map_err(|error| {
-            Malformed(match error.classify() {
+            ParseError(match error.classify() {
                 Category::Eof if body.is_empty() => "the body is empty".to_owned(),
                 Category::Data => "the body must be a JSON object or null".to_owned(),
                 Category::Io | Category::Syntax | Category::Eof => {
@@ -51,7 +51,7 @@ impl Request {
     }
 
     /// Validates the body of `list`, which may also be empty.
-    pub(super) fn parse_list(body: &[u8]) -> Result<(), Malformed> {
+    pub(super) fn parse_list(body: &[u8]) -> Result<(), ParseError> {
         if body.iter().all(u8::is_ascii_whitespace) {
             Ok(())
         } else {
@@ -60,8 +60,8 @@ impl Request {
     }
 
     /// The secret's name.
-    pub(super) fn name(&self) -> Result<FullName, Malformed> {
-        FullName::setec(self.name.as_str()).map_err(|error| Malformed(format!("Name: {error}")))
+    pub(super) fn name(&self) -> Result<FullName, ParseError> {
+        FullName::setec(self.name.as_str()).map_err(|error| ParseError(format!("Name: {error}")))
     }
 
     /// The version, or `None` for 0, which means the active one.
@@ -70,9 +70,9 @@ impl Request {
     }
 
     /// The version, which must be greater than 0.
-    pub(super) fn version(&self) -> Result<Version, Malformed> {
+    pub(super) fn version(&self) -> Result<Version, ParseError> {
         self.optional_version()
-            .ok_or_else(|| Malformed("Version must be greater than 0".to_owned()))
+            .ok_or_else(|| ParseError("Version must be greater than 0".to_owned()))
     }
 
     /// Whether this is a conditional get: return the value only if the active version differs.
@@ -96,13 +96,14 @@ struct Fields<'a> {
 }
 
 impl<'a> Fields<'a> {
-    fn read(self) -> Result<Request, Malformed> {
+    fn read(self) -> Result<Request, ParseError> {
         fn field<'a, T: Deserialize<'a> + Default>(
             raw: Option<&'a RawValue>,
             rule: &str,
-        ) -> Result<T, Malformed> {
+        ) -> Result<T, ParseError> {
             let Some(raw) = raw else { return Ok(T::default()) };
-            let value: Option<T> = serde_json::from_str(raw.get()).map_err(|_| Malformed(rule.to_owned()))?;
+            let value: Option<T> =
+                serde_json::from_str(raw.get()).map_err(|_| ParseError(rule.to_owned()))?;
             Ok(value.unwrap_or_default())
         }
         Ok(Request {
@@ -114,12 +115,12 @@ impl<'a> Fields<'a> {
     }
 }
 
-fn read_value(raw: &str) -> Result<Option<Plaintext>, Malformed> {
+fn read_value(raw: &str) -> Result<Option<Plaintext>, ParseError> {
     if raw == "null" {
         return Ok(None);
     }
     let value = base64_value::read(raw);
-    let malformed = || Malformed("Value must be a string in standard base64".to_owned());
+    let malformed = || ParseError("Value must be a string in standard base64".to_owned());
     value.map(Some).ok_or_else(malformed)
 }
 

@@ -1,7 +1,7 @@
 //! Authentication of Tailscale API requests. The caller presents an API key or an OAuth token, as a bearer
 //! token or as the user name of basic authentication. Client certificates are ignored.
 
-use super::errors::Refusal;
+use super::errors::TailscaleError;
 use axum::extract::{FromRequestParts, RawPathParams};
 use base64::{Engine, engine::general_purpose::STANDARD};
 use conclave_api::{
@@ -36,9 +36,9 @@ pub(super) struct Call {
 }
 
 impl FromRequestParts<Arc<Edge>> for Call {
-    type Rejection = Refusal;
+    type Rejection = TailscaleError;
 
-    async fn from_request_parts(parts: &mut Parts, edge: &Arc<Edge>) -> Result<Self, Refusal> {
+    async fn from_request_parts(parts: &mut Parts, edge: &Arc<Edge>) -> Result<Self, TailscaleError> {
         let deadline = edge.deadline();
         // A sealed node cannot look up keys, and must not report that the key is unknown.
         let keyring = edge.sealer.keyring_by(deadline).await;
@@ -47,7 +47,7 @@ impl FromRequestParts<Arc<Edge>> for Call {
         let unknown = |reason: Unidentified| {
             // Called only to log and count the failure.
             let _ = admission::admit_as(edge, parts, Err(reason), Dialect::Tailscale, action);
-            Refusal::UnknownCaller
+            TailscaleError::UnknownCaller
         };
         let presented = presented(&parts.headers).ok_or_else(|| unknown(Unidentified::TokenMissing))?;
         let holder = identify(edge, parts, presented.as_bytes(), deadline).await?;
@@ -63,7 +63,7 @@ impl FromRequestParts<Arc<Edge>> for Call {
             ..admission::admit_as(edge, parts, Ok(identity), Dialect::Tailscale, action)?
         };
         let path = RawPathParams::from_request_parts(parts, edge).await;
-        let path = path.map_err(|_| Refusal::NoSuchPath)?;
+        let path = path.map_err(|_| TailscaleError::NoSuchPath)?;
         let path = path
             .iter()
             .map(|(name, value)| (name.to_owned(), value.to_owned()));
@@ -76,7 +76,7 @@ impl FromRequestParts<Arc<Edge>> for Call {
         };
         let is_ours = |tailnet: &str| tailnet == OWN_TAILNET || tailnet == edge.tailnet;
         if call.named("tailnet").is_some_and(|tailnet| !is_ours(tailnet)) {
-            return Err(Refusal::NotFound("tailnet"));
+            return Err(TailscaleError::NotFound("tailnet"));
         }
         Ok(call)
     }
@@ -97,7 +97,7 @@ impl Call {
     }
 
     /// Fails, and audits the denial, unless the caller has this scope.
-    pub(super) async fn require(&self, scope: Scope, access: Access) -> Result<(), Refusal> {
+    pub(super) async fn require(&self, scope: Scope, access: Access) -> Result<(), TailscaleError> {
         if self.may(scope, access) {
             return Ok(());
         }
@@ -111,12 +111,12 @@ impl Call {
     }
 
     /// Audits a denial and returns its error.
-    pub(super) async fn deny(&self, reason: String) -> Refusal {
+    pub(super) async fn deny(&self, reason: String) -> TailscaleError {
         let (subject, deadline) = (Subject::Other(&reason), self.edge.deadline());
         let operations = &self.edge.operations;
         let denied = operations.deny(&self.caller, self.action, subject, deadline);
         match denied.await {
-            OperationError::Denied => Refusal::Denied(reason),
+            OperationError::Denied => TailscaleError::Denied(reason),
             error => error.into(),
         }
     }
@@ -134,7 +134,7 @@ async fn identify(
     parts: &Parts,
     presented: &[u8],
     deadline: Instant,
-) -> Result<Option<KeyHolder>, Refusal> {
+) -> Result<Option<KeyHolder>, TailscaleError> {
     if keyed::find(edge, parts, presented).await?.is_none() {
         return Ok(None);
     }

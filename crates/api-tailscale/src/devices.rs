@@ -1,6 +1,6 @@
 //! Handlers that list, read, authorize, tag and delete devices.
 
-use super::{Answered, caller::Call, errors::Refusal, fields::TailscaleBody};
+use super::{HandlerResult, caller::Call, errors::TailscaleError, fields::TailscaleBody};
 use conclave_api::{Answer, query::Query, state_time};
 use conclave_proto::tailnet_rights::{Access, Scope};
 use conclave_service::devices::{Device, KnownDevice};
@@ -14,7 +14,7 @@ use zeroize::Zeroizing;
 /// A device in a response. The fields that describe Tailscale's network are always empty.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-struct Shown<'a> {
+struct DeviceView<'a> {
     id: &'a str,
     node_id: &'a str,
     name: &'a str,
@@ -40,12 +40,12 @@ struct Shown<'a> {
 }
 
 /// The number of devices that a listing reads per page.
-const READ_AT_ONCE: usize = 1_024;
+const PAGE_SIZE: usize = 1_024;
 
 /// Lists the devices that match the query.
-pub(super) async fn list(call: Call, query: Query) -> Answered {
+pub(super) async fn list(call: Call, query: Query) -> HandlerResult {
     call.require(Scope::Devices, Access::Read).await?;
-    let wanted = Wanted::read(&query)?;
+    let wanted = DeviceFilter::read(&query)?;
     let devices = &call.edge.devices;
     let _turn = devices.begin_listing(&call.caller, call.edge.deadline()).await?;
     let (mut body, mut after) = (b"{\"devices\":[".to_vec(), None::<String>);
@@ -54,7 +54,7 @@ pub(super) async fn list(call: Call, query: Query) -> Answered {
         let are_wanted = move |id: &str, device: &Device| wanted.include(id, device);
         let page = devices
             // Each page gets a new deadline, because 100,000 devices take longer than one request timeout.
-            .some(after.as_deref(), READ_AT_ONCE, are_wanted, call.edge.deadline())
+            .some(after.as_deref(), PAGE_SIZE, are_wanted, call.edge.deadline())
             .await?;
         for device in &page.devices {
             if !body.ends_with(b"[") {
@@ -71,7 +71,7 @@ pub(super) async fn list(call: Call, query: Query) -> Answered {
     Ok(Answer::json_bytes(StatusCode::OK, Zeroizing::new(body)))
 }
 
-pub(super) async fn show(call: Call) -> Answered {
+pub(super) async fn show(call: Call) -> HandlerResult {
     call.require(Scope::Devices, Access::Read).await?;
     let (devices, deadline) = (&call.edge.devices, call.edge.deadline());
     let device = devices.find(&call.caller, id(&call)?, deadline).await?;
@@ -79,7 +79,7 @@ pub(super) async fn show(call: Call) -> Answered {
 }
 
 /// Deletes a device. After the response, every node rejects it.
-pub(super) async fn delete(call: Call) -> Answered {
+pub(super) async fn delete(call: Call) -> HandlerResult {
     call.require(Scope::Devices, Access::Write).await?;
     let (devices, deadline) = (&call.edge.devices, call.edge.deadline());
     devices.delete(&call.caller, id(&call)?, deadline).await?;
@@ -87,10 +87,13 @@ pub(super) async fn delete(call: Call) -> Answered {
 }
 
 /// Gives or withdraws a device's approval.
-pub(super) async fn authorize(call: Call, body: TailscaleBody) -> Answered {
+pub(super) async fn authorize(call: Call, body: TailscaleBody) -> HandlerResult {
     call.require(Scope::Devices, Access::Write).await?;
     if !body.has("authorized") {
-        return Err(Refusal::invalid("authorized", "is required: true or false"));
+        return Err(TailscaleError::invalid(
+            "authorized",
+            "is required: true or false",
+        ));
     }
     let is_authorized = body.flag("authorized")?;
     let (devices, deadline) = (&call.edge.devices, call.edge.deadline());
@@ -101,10 +104,10 @@ pub(super) async fn authorize(call: Call, body: TailscaleBody) -> Answered {
 }
 
 /// Replaces a device's tags.
-pub(super) async fn set_tags(call: Call, body: TailscaleBody) -> Answered {
+pub(super) async fn set_tags(call: Call, body: TailscaleBody) -> HandlerResult {
     call.require(Scope::Devices, Access::Write).await?;
     if !body.has("tags") {
-        return Err(Refusal::invalid(
+        return Err(TailscaleError::invalid(
             "tags",
             "is required; an empty list takes all away",
         ));
@@ -122,17 +125,17 @@ pub(super) async fn set_tags(call: Call, body: TailscaleBody) -> Answered {
 }
 
 /// The device ID in the path. A malformed one is not found, without a lookup.
-fn id(call: &Call) -> Result<&str, Refusal> {
+fn id(call: &Call) -> Result<&str, TailscaleError> {
     let id = Some(call.path("device")).filter(|id| Device::is_id(id));
-    id.ok_or(Refusal::NotFound("device"))
+    id.ok_or(TailscaleError::NotFound("device"))
 }
 
 fn done() -> Answer {
     Answer::json(StatusCode::OK, &json!({}))
 }
 
-fn shown(KnownDevice { id, device }: &KnownDevice) -> Shown<'_> {
-    Shown {
+fn shown(KnownDevice { id, device }: &KnownDevice) -> DeviceView<'_> {
+    DeviceView {
         id,
         node_id: id,
         name: &device.name,
@@ -159,11 +162,11 @@ fn shown(KnownDevice { id, device }: &KnownDevice) -> Shown<'_> {
 
 /// A listing's filter. A device must match one of the values of every named field.
 #[derive(Clone, Default)]
-struct Wanted(BTreeMap<Selecting, Vec<String>>);
+struct DeviceFilter(BTreeMap<FilterField, Vec<String>>);
 
 /// The fields that a listing can filter by.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Selecting {
+enum FilterField {
     Id,
     Name,
     Os,
@@ -173,25 +176,25 @@ enum Selecting {
     IsEphemeral,
 }
 
-impl Wanted {
-    fn read(query: &Query) -> Result<Self, Refusal> {
+impl DeviceFilter {
+    fn read(query: &Query) -> Result<Self, TailscaleError> {
         let mut wanted = BTreeMap::<_, Vec<String>>::new();
         for (name, value) in query.pairs() {
             let selecting = match name {
                 // Responses always contain all fields.
                 "fields" => continue,
-                "id" | "nodeId" => Selecting::Id,
-                "name" | "hostname" => Selecting::Name,
-                "os" => Selecting::Os,
-                "user" => Selecting::User,
-                "tags" => Selecting::Tags,
-                "authorized" => Selecting::Authorized,
-                "isEphemeral" => Selecting::IsEphemeral,
+                "id" | "nodeId" => FilterField::Id,
+                "name" | "hostname" => FilterField::Name,
+                "os" => FilterField::Os,
+                "user" => FilterField::User,
+                "tags" => FilterField::Tags,
+                "authorized" => FilterField::Authorized,
+                "isEphemeral" => FilterField::IsEphemeral,
                 // Ignoring an unknown filter would return too many devices, and the client may go on to
                 // delete them.
                 _ => {
                     let help = "machines are selected by nodeId, hostname, os, user, tags, authorized and isEphemeral";
-                    return Err(Refusal::invalid("query", help));
+                    return Err(TailscaleError::invalid("query", help));
                 }
             };
             wanted.entry(selecting).or_default().push(value.to_owned());
@@ -203,15 +206,15 @@ impl Wanted {
         self.0.iter().all(|(selecting, values)| {
             let is = |said: &str| values.iter().any(|value| value == said);
             match selecting {
-                Selecting::Id => is(id),
-                Selecting::Name => values
+                FilterField::Id => is(id),
+                FilterField::Name => values
                     .iter()
                     .any(|value| value.eq_ignore_ascii_case(&device.name)),
-                Selecting::Os => is(&device.kind),
-                Selecting::User => is(device.owner.as_deref().unwrap_or_default()),
-                Selecting::Tags => device.tags.iter().any(|tag| is(tag.as_str())),
-                Selecting::Authorized => is(if device.is_authorized() { "true" } else { "false" }),
-                Selecting::IsEphemeral => is(if device.is_ephemeral { "true" } else { "false" }),
+                FilterField::Os => is(&device.kind),
+                FilterField::User => is(device.owner.as_deref().unwrap_or_default()),
+                FilterField::Tags => device.tags.iter().any(|tag| is(tag.as_str())),
+                FilterField::Authorized => is(if device.is_authorized() { "true" } else { "false" }),
+                FilterField::IsEphemeral => is(if device.is_ephemeral { "true" } else { "false" }),
             }
         })
     }

@@ -20,7 +20,7 @@ const LOG_TARGET: &str = "conclave::api::tailscale::errors";
 
 /// Why a Tailscale API request failed. No message quotes the presented credential.
 #[derive(Clone, Debug)]
-pub(super) enum Refusal {
+pub(super) enum TailscaleError {
     /// The credential is unknown, expired, deleted, or of a kind that this API does not accept.
     UnknownCaller,
     /// The caller is authenticated but not authorized.
@@ -54,7 +54,7 @@ pub(super) enum OauthError {
     UnsupportedGrantType,
 }
 
-impl Refusal {
+impl TailscaleError {
     /// The error for an invalid field or parameter.
     pub(super) fn invalid(name: &'static str, help: impl Into<String>) -> Self {
         let help = help.into();
@@ -80,13 +80,13 @@ impl OauthError {
     }
 }
 
-impl IntoResponse for Refusal {
+impl IntoResponse for TailscaleError {
     fn into_response(self) -> Response {
         tell_later(self)
     }
 }
 
-impl Refuse for Refusal {
+impl Refuse for TailscaleError {
     const API: Dialect = Dialect::Tailscale;
 
     fn at_entrance(status: StatusCode, message: &str) -> Answer {
@@ -218,25 +218,25 @@ fn told(status: StatusCode, message: &str) -> Answer {
     Answer::json(status, &body)
 }
 
-impl From<OperationError> for Refusal {
+impl From<OperationError> for TailscaleError {
     fn from(error: OperationError) -> Self {
         Self::Operation(error)
     }
 }
 
-impl From<NotAdmitted> for Refusal {
+impl From<NotAdmitted> for TailscaleError {
     fn from(refusal: NotAdmitted) -> Self {
         Self::NotAdmitted(refusal)
     }
 }
 
-impl From<BodyError> for Refusal {
+impl From<BodyError> for TailscaleError {
     fn from(error: BodyError) -> Self {
         Self::Body(error)
     }
 }
 
-impl From<ObjectError> for Refusal {
+impl From<ObjectError> for TailscaleError {
     fn from(error: ObjectError) -> Self {
         Self::NoObject(error)
     }
@@ -248,7 +248,7 @@ mod tests {
     use conclave_seal::SealedReason;
     use hyper::header::{CONTENT_TYPE, RETRY_AFTER};
 
-    fn answer(refusal: impl Into<Refusal>) -> (u16, Value, Option<String>) {
+    fn answer(refusal: impl Into<TailscaleError>) -> (u16, Value, Option<String>) {
         let about = About {
             action: None,
             uri: "/api/v2/tailnet/-/keys".parse().expect("a path"),
@@ -264,14 +264,14 @@ mod tests {
 
     #[test]
     fn every_refusal_has_a_message() {
-        let status = |refusal: Refusal| answer(refusal).0;
-        assert_eq!(status(Refusal::UnknownCaller), 401);
-        assert_eq!(status(Refusal::Denied("why".to_owned())), 403);
-        assert_eq!(status(Refusal::NoSuchPath), 404);
-        assert_eq!(status(Refusal::NotFound("key")), 404);
-        assert_eq!(status(Refusal::no_such_method("GET")), 405);
+        let status = |refusal: TailscaleError| answer(refusal).0;
+        assert_eq!(status(TailscaleError::UnknownCaller), 401);
+        assert_eq!(status(TailscaleError::Denied("why".to_owned())), 403);
+        assert_eq!(status(TailscaleError::NoSuchPath), 404);
+        assert_eq!(status(TailscaleError::NotFound("key")), 404);
+        assert_eq!(status(TailscaleError::no_such_method("GET")), 405);
         assert_eq!(status(BodyError::TooLarge { limit_bytes: 1 }.into()), 413);
-        let (status, body, _) = answer(Refusal::invalid("expirySeconds", "why"));
+        let (status, body, _) = answer(TailscaleError::invalid("expirySeconds", "why"));
         assert_eq!((status, &body["message"]), (400, &json!("expirySeconds: why")));
         let sealed = OperationError::Sealed {
             reason: SealedReason::Starting,
@@ -285,7 +285,7 @@ mod tests {
     #[test]
     fn oauth_clients_read_its_own_errors() {
         let (code, help) = (OauthError::InvalidClient, "why".to_owned());
-        let (status, body, _) = answer(Refusal::Oauth { code, help });
+        let (status, body, _) = answer(TailscaleError::Oauth { code, help });
         let expected = json!({ "message": "why", "error": "invalid_client", "error_description": "why" });
         assert_eq!((status, body), (401, expected));
     }

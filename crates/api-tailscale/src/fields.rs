@@ -1,7 +1,7 @@
 //! Extractors for body fields and query parameters. As in Tailscale's API, `null` counts as absent and
 //! unknown fields are ignored.
 
-use super::errors::Refusal;
+use super::errors::TailscaleError;
 use axum::extract::{FromRequest, Request};
 use conclave_api::{Edge, fields::Fields, query::Query};
 use conclave_proto::tailnet_rights::Scopes;
@@ -21,16 +21,16 @@ pub(super) struct TailscaleBody(Fields);
 const BODY_BYTES_MAX: usize = 64 << 10;
 
 impl FromRequest<Arc<Edge>> for TailscaleBody {
-    type Rejection = Refusal;
+    type Rejection = TailscaleError;
 
-    async fn from_request(request: Request, edge: &Arc<Edge>) -> Result<Self, Refusal> {
+    async fn from_request(request: Request, edge: &Arc<Edge>) -> Result<Self, TailscaleError> {
         let body = read_body(edge, Arrival::of(request.extensions())).await?;
         Ok(Self(Object::parse(&body)?.into()))
     }
 }
 
 /// Reads a body, within this API's smaller limit.
-pub(super) async fn read_body(edge: &Edge, arrival: &Arrival) -> Result<Zeroizing<Vec<u8>>, Refusal> {
+pub(super) async fn read_body(edge: &Edge, arrival: &Arrival) -> Result<Zeroizing<Vec<u8>>, TailscaleError> {
     let limit_bytes = BODY_BYTES_MAX.min(edge.limits.body_bytes);
     let read = arrival.read_body(limit_bytes, edge.limits.body_timeout_ms);
     Ok(read.await?)
@@ -43,44 +43,44 @@ impl TailscaleBody {
     }
 
     /// An object field.
-    pub(super) fn object(&self, name: &'static str) -> Result<Option<Self>, Refusal> {
-        let wrong = |_| Refusal::invalid(name, "has to be an object");
+    pub(super) fn object(&self, name: &'static str) -> Result<Option<Self>, TailscaleError> {
+        let wrong = |_| TailscaleError::invalid(name, "has to be an object");
         let object = self.0.object(name).map_err(wrong)?;
         Ok(object.map(|object| Self(object.into())))
     }
 
     /// A boolean field, false if absent.
-    pub(super) fn flag(&self, name: &'static str) -> Result<bool, Refusal> {
+    pub(super) fn flag(&self, name: &'static str) -> Result<bool, TailscaleError> {
         self.or_default(name, "has to be true or false")
     }
 
     /// A string field, empty if absent.
-    pub(super) fn text(&self, name: &'static str) -> Result<String, Refusal> {
+    pub(super) fn text(&self, name: &'static str) -> Result<String, TailscaleError> {
         self.or_default(name, "has to be a text")
     }
 
     /// A number of seconds, 0 if absent.
-    pub(super) fn seconds(&self, name: &'static str) -> Result<u64, Refusal> {
+    pub(super) fn seconds(&self, name: &'static str) -> Result<u64, TailscaleError> {
         self.or_default(name, "has to be a whole number of seconds, and not negative")
     }
 
     /// A list of tags, empty if absent.
-    pub(super) fn tags(&self, name: &'static str) -> Result<Tags, Refusal> {
+    pub(super) fn tags(&self, name: &'static str) -> Result<Tags, TailscaleError> {
         let tags = self.texts(name)?;
         let tags = tags.iter().map(|text| text.parse::<Tag>());
         let tags: Vec<Tag> = tags
             .collect::<Result<_, _>>()
-            .map_err(|error| Refusal::invalid(name, error.to_string()))?;
-        Tags::new(tags).map_err(|error| Refusal::invalid(name, error.to_string()))
+            .map_err(|error| TailscaleError::invalid(name, error.to_string()))?;
+        Tags::new(tags).map_err(|error| TailscaleError::invalid(name, error.to_string()))
     }
 
     /// A list of scopes, empty if absent.
-    pub(super) fn scopes(&self, name: &'static str) -> Result<Scopes, Refusal> {
+    pub(super) fn scopes(&self, name: &'static str) -> Result<Scopes, TailscaleError> {
         let scopes = Scopes::read(self.texts(name)?);
-        scopes.map_err(|error| Refusal::invalid(name, error.to_string()))
+        scopes.map_err(|error| TailscaleError::invalid(name, error.to_string()))
     }
 
-    fn texts(&self, name: &'static str) -> Result<Vec<String>, Refusal> {
+    fn texts(&self, name: &'static str) -> Result<Vec<String>, TailscaleError> {
         self.or_default(name, "has to be a list of texts")
     }
 
@@ -88,21 +88,21 @@ impl TailscaleBody {
         &self,
         name: &'static str,
         help: &str,
-    ) -> Result<T, Refusal> {
+    ) -> Result<T, TailscaleError> {
         let value = self
             .0
             .parse::<T>(name)
-            .map_err(|_| Refusal::invalid(name, help))?;
+            .map_err(|_| TailscaleError::invalid(name, help))?;
         Ok(value.unwrap_or_default())
     }
 }
 
 /// A boolean query parameter, false by default.
-pub(super) fn query_flag(query: &Query, name: &'static str) -> Result<bool, Refusal> {
+pub(super) fn query_flag(query: &Query, name: &'static str) -> Result<bool, TailscaleError> {
     match query.first(name) {
         None | Some("false") => Ok(false),
         Some("true") => Ok(true),
-        Some(_) => Err(Refusal::invalid(name, "has to be true or false")),
+        Some(_) => Err(TailscaleError::invalid(name, "has to be true or false")),
     }
 }
 
@@ -129,8 +129,8 @@ mod tests {
 
     #[test]
     fn what_is_of_another_type_is_refused_with_the_fields_name() {
-        let refused = |result: Result<(), Refusal>, text: &str| {
-            let named = matches!(result, Err(Refusal::Field { name: "a", .. }));
+        let refused = |result: Result<(), TailscaleError>, text: &str| {
+            let named = matches!(result, Err(TailscaleError::Field { name: "a", .. }));
             assert!(named, "{text}");
         };
         for value in ["1", "\"true\"", "[]", "{}"] {

@@ -1,11 +1,11 @@
 //! Handlers that create, read, update and delete keys and OAuth clients.
 
 use super::{
-    Answered,
+    HandlerResult,
     caller::Call,
-    errors::Refusal,
+    errors::TailscaleError,
     fields::{TailscaleBody, query_flag},
-    shown_key::{KeyType, Listed, shown},
+    shown_key::{KeyList, KeyType, shown},
 };
 use conclave_api::{Answer, query::Query};
 use conclave_proto::tailnet_rights::{Access, EnrolsMachines, Scope, TailnetRights};
@@ -23,7 +23,7 @@ use std::{ops::ControlFlow, time::Duration};
 
 /// Lists the caller's valid keys, of the kinds that its scopes allow. With `all=true` it lists all owners'
 /// keys and OAuth clients too.
-pub(super) async fn list(call: Call, query: Query) -> Answered {
+pub(super) async fn list(call: Call, query: Query) -> HandlerResult {
     let all = query_flag(&query, "all")?;
     let seen = KeyType::ALL.map(|kind| call.may(kind.scope(), Access::Read));
     if !seen.contains(&true) {
@@ -49,11 +49,11 @@ pub(super) async fn list(call: Call, query: Query) -> Answered {
         .await?;
     found.sort_unstable_by(|a, b| (a.made_ms, &a.id).cmp(&(b.made_ms, &b.id)));
     let keys: Vec<_> = found.iter().filter_map(|key| shown(key, None)).collect();
-    Ok(Answer::json(StatusCode::OK, &Listed { keys }))
+    Ok(Answer::json(StatusCode::OK, &KeyList { keys }))
 }
 
 /// Creates an auth key or an OAuth client. API keys are created by `conclave keys create-api`.
-pub(super) async fn create(call: Call, body: TailscaleBody) -> Answered {
+pub(super) async fn create(call: Call, body: TailscaleBody) -> HandlerResult {
     let key_type = body.text("keyType")?;
     match key_type.as_str() {
         "" | "auth" => {
@@ -62,26 +62,26 @@ pub(super) async fn create(call: Call, body: TailscaleBody) -> Answered {
         }
         "client" => {
             call.require(Scope::OauthKeys, Access::Write).await?;
-            let (description, rights) = said_of_client(&call, &body).await?;
+            let (description, rights) = client_fields(&call, &body).await?;
             let about = (call.holder.owner.clone(), description);
             let (leases, deadline) = (&call.edge.leases, call.edge.deadline());
             let made = leases.make_client(&call.caller, about, rights, deadline);
             answer_with_secret(made.await?)
         }
-        "api" => Err(Refusal::invalid(
+        "api" => Err(TailscaleError::invalid(
             "keyType",
             "API access tokens are made by `conclave keys create-api`",
         )),
-        "federated" => Err(Refusal::invalid(
+        "federated" => Err(TailscaleError::invalid(
             "keyType",
             "federated identities are not supported; an OAuth client (`client`) does the same with a secret",
         )),
-        _ => Err(Refusal::invalid("keyType", "has to be auth or client")),
+        _ => Err(TailscaleError::invalid("keyType", "has to be auth or client")),
     }
 }
 
-async fn create_auth_key(call: &Call, body: &TailscaleBody) -> Answered {
-    let missing = || Refusal::invalid("capabilities.devices", "is required; `{}` is enough");
+async fn create_auth_key(call: &Call, body: &TailscaleBody) -> HandlerResult {
+    let missing = || TailscaleError::invalid("capabilities.devices", "is required; `{}` is enough");
     let devices = match body.object("capabilities")? {
         Some(capabilities) => capabilities.object("devices")?,
         None => None,
@@ -113,7 +113,7 @@ async fn create_auth_key(call: &Call, body: &TailscaleBody) -> Answered {
 
 /// Returns a key's metadata, which is retained for a while after the key expires or is deleted. Every key may
 /// read its own.
-pub(super) async fn show(call: Call) -> Answered {
+pub(super) async fn show(call: Call) -> HandlerResult {
     let key = find(&call, Access::Read).await?;
     let (leases, deadline) = (&call.edge.leases, call.edge.deadline());
     leases.record_look_at_key(&call.caller, &key, deadline).await?;
@@ -121,29 +121,29 @@ pub(super) async fn show(call: Call) -> Answered {
 }
 
 /// Updates an OAuth client.
-pub(super) async fn change(call: Call, body: TailscaleBody) -> Answered {
+pub(super) async fn change(call: Call, body: TailscaleBody) -> HandlerResult {
     if !["", "client"].contains(&body.text("keyType")?.as_str()) {
-        return Err(Refusal::invalid(
+        return Err(TailscaleError::invalid(
             "keyType",
             "only OAuth clients (`client`) can be changed",
         ));
     }
     let key = find(&call, Access::Write).await?;
     if KeyType::of(&key.key) != Some(KeyType::Client) {
-        return Err(Refusal::invalid(
+        return Err(TailscaleError::invalid(
             "keyType",
             "the key is no OAuth client, and only these can be changed",
         ));
     }
-    let said = said_of_client(&call, &body).await?;
-    let client = key.living.as_ref().ok_or(Refusal::NotFound("key"))?;
+    let said = client_fields(&call, &body).await?;
+    let client = key.living.as_ref().ok_or(TailscaleError::NotFound("key"))?;
     let (leases, deadline) = (&call.edge.leases, call.edge.deadline());
     let changed = leases.change_client(&call.caller, client, said, deadline).await?;
     answer(&changed.into())
 }
 
 /// Deletes a key. After the response, every node rejects it.
-pub(super) async fn delete(call: Call) -> Answered {
+pub(super) async fn delete(call: Call) -> HandlerResult {
     let key = find(&call, Access::Write).await?;
     if key.deleted_ms.is_none() {
         let (leases, deadline) = (&call.edge.leases, call.edge.deadline());
@@ -153,7 +153,7 @@ pub(super) async fn delete(call: Call) -> Answered {
 }
 
 /// The key that the path names, if the caller's scopes cover its kind.
-async fn find(call: &Call, access: Access) -> Result<KnownKey, Refusal> {
+async fn find(call: &Call, access: Access) -> Result<KnownKey, TailscaleError> {
     let id = call.path("key");
     let found = call.edge.leases.known_key(id, call.edge.deadline()).await?;
     let kind = found.as_ref().and_then(|key| KeyType::of(&key.key));
@@ -164,25 +164,28 @@ async fn find(call: &Call, access: Access) -> Result<KnownKey, Refusal> {
         call.require(kind.unwrap_or(KeyType::Auth).scope(), access)
             .await?;
     }
-    let key = found.ok_or(Refusal::NotFound("key"))?;
+    let key = found.ok_or(TailscaleError::NotFound("key"))?;
     if let Some(kind) = kind.filter(|_| !is_own) {
         call.require(kind.scope(), access).await?;
     }
     Ok(key)
 }
 
-async fn said_of_client(call: &Call, body: &TailscaleBody) -> Result<(String, TailnetRights), Refusal> {
+async fn client_fields(call: &Call, body: &TailscaleBody) -> Result<(String, TailnetRights), TailscaleError> {
     let rights = TailnetRights {
         scopes: body.scopes("scopes")?,
         tags: body.tags("tags")?,
     };
     let description = description(body)?;
     if rights.scopes.is_empty() {
-        return Err(Refusal::invalid("scopes", "an OAuth client needs one at least"));
+        return Err(TailscaleError::invalid(
+            "scopes",
+            "an OAuth client needs one at least",
+        ));
     }
     if rights.scopes.need_tags() && rights.tags.is_empty() {
         let help = "the scopes auth_keys and devices:core need one at least";
-        return Err(Refusal::invalid("tags", help));
+        return Err(TailscaleError::invalid("tags", help));
     }
     if !call.holder.may_give(&rights) {
         let reason = "nobody can give an OAuth client more scopes or other tags than his own";
@@ -191,32 +194,32 @@ async fn said_of_client(call: &Call, body: &TailscaleBody) -> Result<(String, Ta
     Ok((description, rights))
 }
 
-fn description(body: &TailscaleBody) -> Result<String, Refusal> {
+fn description(body: &TailscaleBody) -> Result<String, TailscaleError> {
     let description = body.text("description")?;
     let checked = ApiKey::check_description(&description);
-    checked.map_err(|error| Refusal::invalid("description", error.to_string()))?;
+    checked.map_err(|error| TailscaleError::invalid("description", error.to_string()))?;
     Ok(description)
 }
 
-fn lifetime(body: &TailscaleBody) -> Result<Duration, Refusal> {
+fn lifetime(body: &TailscaleBody) -> Result<Duration, TailscaleError> {
     let longest = ApiKey::TAILNET_LIFETIME_MAX;
     match body.seconds("expirySeconds")? {
         0 => Ok(longest),
         seconds if seconds <= longest.as_secs() => Ok(Duration::from_secs(seconds)),
         _ => {
             let help = format!("is at most {} (90 days)", longest.as_secs());
-            Err(Refusal::invalid("expirySeconds", help))
+            Err(TailscaleError::invalid("expirySeconds", help))
         }
     }
 }
 
-fn answer(key: &KnownKey) -> Answered {
-    let shown = shown(key, None).ok_or(Refusal::NotFound("key"))?;
+fn answer(key: &KnownKey) -> HandlerResult {
+    let shown = shown(key, None).ok_or(TailscaleError::NotFound("key"))?;
     Ok(Answer::json(StatusCode::OK, &shown))
 }
 
 /// The response to a creation, which is the only one that contains the key's secret.
-fn answer_with_secret(made: Granted<ApiKey>) -> Answered {
+fn answer_with_secret(made: Granted<ApiKey>) -> HandlerResult {
     let key = KnownKey::from(made.lease);
     let shown = shown(&key, Some(&made.bearer)).ok_or_else(|| {
         let what = "a key was made of another kind than was asked for";

@@ -25,11 +25,11 @@ mod shown_key;
 use axum::Router;
 use conclave_api::{Answer, Edge, routes};
 use conclave_cluster::model::Action::{Configure, Delete, Grant, Info, List, Login, Refill, Revoke};
-use errors::Refusal;
+use errors::TailscaleError;
 use std::sync::Arc;
 
-type Routes = routes::Routes<Refusal>;
-type Answered = Result<Answer, Refusal>;
+type Routes = routes::Routes<TailscaleError>;
+type HandlerResult = Result<Answer, TailscaleError>;
 
 /// The routes of the Tailscale API.
 pub fn router() -> Router<Arc<Edge>> {
@@ -47,7 +47,7 @@ pub fn router() -> Router<Arc<Edge>> {
         .post("/device/{device}/tags", Configure, devices::set_tags);
     Router::new()
         .nest(PREFIX, routes.answering_all())
-        .route("/api/v2/", routes::nothing::<Refusal>())
+        .route("/api/v2/", routes::nothing::<TailscaleError>())
 }
 
 /// Every path under this prefix, even an unknown one, gets a response in this API's format.

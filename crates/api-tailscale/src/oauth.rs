@@ -2,9 +2,9 @@
 //! for a token that is valid for an hour.
 
 use super::{
-    Answered,
+    HandlerResult,
     caller::basic,
-    errors::{OauthError, Refusal},
+    errors::{OauthError, TailscaleError},
     fields::read_body,
 };
 use axum::extract::{FromRequest, Request};
@@ -31,7 +31,7 @@ use std::sync::Arc;
 use zeroize::Zeroizing;
 
 /// A token request from an authenticated OAuth client.
-pub(super) struct Asking {
+pub(super) struct TokenRequest {
     edge: Arc<Edge>,
     caller: Caller,
     client_id: Arc<str>,
@@ -48,10 +48,10 @@ struct Token<'a> {
 }
 
 /// The client secret may be in the body, so here the body is read before authentication.
-impl FromRequest<Arc<Edge>> for Asking {
-    type Rejection = Refusal;
+impl FromRequest<Arc<Edge>> for TokenRequest {
+    type Rejection = TailscaleError;
 
-    async fn from_request(request: Request, edge: &Arc<Edge>) -> Result<Self, Refusal> {
+    async fn from_request(request: Request, edge: &Arc<Edge>) -> Result<Self, TailscaleError> {
         let (parts, _) = request.into_parts();
         let deadline = edge.deadline();
         // A sealed node cannot look up clients, and must not report that the client is unknown.
@@ -94,14 +94,18 @@ impl FromRequest<Arc<Edge>> for Asking {
     }
 }
 
-fn admit(edge: &Edge, parts: &Parts, identified: Result<Identity, Unidentified>) -> Result<Caller, Refusal> {
+fn admit(
+    edge: &Edge,
+    parts: &Parts,
+    identified: Result<Identity, Unidentified>,
+) -> Result<Caller, TailscaleError> {
     let admitted = admission::admit_as(edge, parts, identified, Dialect::Tailscale, Action::Login);
     Ok(admitted?)
 }
 
 /// Issues a token with the requested scopes and tags, or by default with all of the client's.
-pub(super) async fn token(asking: Asking) -> Answered {
-    let Asking {
+pub(super) async fn token(asking: TokenRequest) -> HandlerResult {
+    let TokenRequest {
         edge,
         caller,
         client_id,
@@ -141,7 +145,7 @@ struct Form {
 }
 
 impl Form {
-    fn read(body: &[u8]) -> Result<Self, Refusal> {
+    fn read(body: &[u8]) -> Result<Self, TailscaleError> {
         let mut form = Self {
             grant_type: None,
             scope: None,
@@ -169,7 +173,7 @@ impl Form {
 }
 
 /// The client's secret: in the form, or as the password of basic authentication.
-fn secret(headers: &HeaderMap, form: &Form) -> Result<Zeroizing<String>, Refusal> {
+fn secret(headers: &HeaderMap, form: &Form) -> Result<Zeroizing<String>, TailscaleError> {
     let in_form = form.client_secret.clone().filter(|secret| !secret.is_empty());
     match (basic(headers), in_form) {
         (Some(_), Some(_)) => {
@@ -188,7 +192,7 @@ fn secret(headers: &HeaderMap, form: &Form) -> Result<Zeroizing<String>, Refusal
 }
 
 /// The token's scopes and tags: the requested ones, which the client must have.
-fn wanted(form: &Form, held: &TailnetRights) -> Result<TailnetRights, Refusal> {
+fn wanted(form: &Form, held: &TailnetRights) -> Result<TailnetRights, TailscaleError> {
     // `grant_type` is optional, because Tailscale's own examples omit it.
     if form
         .grant_type
@@ -219,9 +223,9 @@ fn wanted(form: &Form, held: &TailnetRights) -> Result<TailnetRights, Refusal> {
     Ok(wanted)
 }
 
-fn refused(code: OauthError, help: &str) -> Refusal {
+fn refused(code: OauthError, help: &str) -> TailscaleError {
     let help = help.to_owned();
-    Refusal::Oauth { code, help }
+    TailscaleError::Oauth { code, help }
 }
 
 #[cfg(test)]
@@ -238,7 +242,7 @@ mod tests {
     fn asked(form: &str) -> Result<TailnetRights, OauthError> {
         let wanted = Form::read(form.as_bytes()).and_then(|form| wanted(&form, &held()));
         wanted.map_err(|refusal| match refusal {
-            Refusal::Oauth { code, .. } => code,
+            TailscaleError::Oauth { code, .. } => code,
             _ => panic!("a client reads errors of its own"),
         })
     }

@@ -9,7 +9,7 @@ use serde::Serialize;
 /// A key in a response. Absent values are omitted, because Go cannot parse an empty string as a time.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct Shown<'a> {
+pub(super) struct KeyView<'a> {
     id: &'a str,
     key_type: &'static str,
     /// The key's secret. Only in the response to its creation.
@@ -35,8 +35,8 @@ pub(super) struct Shown<'a> {
 }
 
 #[derive(Serialize)]
-pub(super) struct Listed<'a> {
-    pub(super) keys: Vec<Shown<'a>>,
+pub(super) struct KeyList<'a> {
+    pub(super) keys: Vec<KeyView<'a>>,
 }
 
 #[derive(Serialize)]
@@ -101,7 +101,7 @@ impl KeyType {
 }
 
 /// Builds the response for a key. `None` for a Scaleway key.
-pub(super) fn shown<'a>(key: &'a KnownKey, secret: Option<&'a str>) -> Option<Shown<'a>> {
+pub(super) fn shown<'a>(key: &'a KnownKey, secret: Option<&'a str>) -> Option<KeyView<'a>> {
     let kind = KeyType::of(&key.key)?;
     let rights = match &key.key.allows {
         Allowed::Tailnet(rights) => Some(rights),
@@ -121,7 +121,7 @@ pub(super) fn shown<'a>(key: &'a KnownKey, secret: Option<&'a str>) -> Option<Sh
         }),
         _ => None,
     };
-    Some(Shown {
+    Some(KeyView {
         id: &key.id,
         key_type: kind.as_str(),
         key: secret,

@@ -164,7 +164,7 @@ impl IntoResponse for Answer {
     fn into_response(self) -> Response {
         let body = match self.content {
             Content::Whole(bytes) if bytes.is_empty() => Body::empty(),
-            Content::Whole(bytes) => Body::from(Bytes::from_owner(WipedAfterUse(bytes))),
+            Content::Whole(bytes) => Body::from(Bytes::from_owner(ZeroizingBody(bytes))),
             Content::Parts(parts) => Body::from_stream(parts.map(Ok::<_, Infallible>)),
         };
         let mut response = Response::new(body);
@@ -179,9 +179,9 @@ impl IntoResponse for Answer {
 
 /// A body that is zeroized when its last byte has been passed to TLS, or when its connection or stream
 /// closes.
-struct WipedAfterUse(Zeroizing<Vec<u8>>);
+struct ZeroizingBody(Zeroizing<Vec<u8>>);
 
-impl AsRef<[u8]> for WipedAfterUse {
+impl AsRef<[u8]> for ZeroizingBody {
     fn as_ref(&self) -> &[u8] {
         &self.0
     }

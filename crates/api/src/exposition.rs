@@ -13,7 +13,7 @@ use tokio::time::interval;
 use tokio_util::sync::CancellationToken;
 
 /// How often recorded durations are folded into histogram buckets. Until then each one takes memory.
-const COUNT_EVERY: Duration = Duration::from_secs(5);
+const UPKEEP_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The metrics of this process.
 pub struct Exposition {
@@ -40,7 +40,7 @@ impl Exposition {
 
     /// Keeps the histograms' memory bounded even without scrapes, until `stop` is cancelled.
     pub async fn keep_small(&self, stop: CancellationToken) {
-        let mut ticks = interval(COUNT_EVERY);
+        let mut ticks = interval(UPKEEP_INTERVAL);
         loop {
             tokio::select! {
                 () = stop.cancelled() => return,

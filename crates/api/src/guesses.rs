@@ -51,26 +51,26 @@ fn is_valid_locally(edge: &Edge, lease: LeaseId) -> Result<bool, OperationError>
 /// A leaky bucket of failed attempts for each [source](source_of).
 pub struct Guesses {
     per_s: f64,
-    sources: Mutex<LimiterMap<IpAddr, Missed>>,
+    sources: Mutex<LimiterMap<IpAddr, FailureBucket>>,
 }
 
 /// One source's bucket: the failures that had not drained yet at `as_of`.
-struct Missed {
+struct FailureBucket {
     keys: f64,
     as_of: Instant,
 }
 
 impl Guesses {
     /// The burst size, in seconds' worth of failures.
-    const AT_ONCE_S: f64 = 10.0;
+    const BURST_S: f64 = 10.0;
     /// The maximum number of tracked sources. The least recently used are evicted first.
-    const REMEMBERED: usize = 16_384;
+    const SOURCES_MAX: usize = 16_384;
 
     /// Allows each source `per_s` failures per second.
     pub fn new(per_s: u32) -> Self {
         Self {
             per_s: f64::from(per_s.max(1)),
-            sources: Mutex::new(LimiterMap::new(Self::REMEMBERED)),
+            sources: Mutex::new(LimiterMap::new(Self::SOURCES_MAX)),
         }
     }
 
@@ -90,8 +90,7 @@ impl Guesses {
     fn allow_at(&self, from: IpAddr, now: Instant) -> Result<(), OperationError> {
         let sources = self.sources.lock().unwrap_or_else(PoisonError::into_inner);
         let missed = sources.peek(&source_of(from));
-        let excess =
-            missed.map_or(0.0, |missed| self.left_of(missed, now)) + 1.0 - self.per_s * Self::AT_ONCE_S;
+        let excess = missed.map_or(0.0, |missed| self.level(missed, now)) + 1.0 - self.per_s * Self::BURST_S;
         if excess > 0.0 {
             let retry_after = Duration::from_secs_f64((excess / self.per_s).ceil());
             return Err(OperationError::RateLimited { retry_after });
@@ -102,18 +101,18 @@ impl Guesses {
     fn count_at(&self, from: IpAddr, now: Instant) {
         let mut sources = self.sources.lock().unwrap_or_else(PoisonError::into_inner);
         let source = source_of(from);
-        sources.make_room(&source, |missed| self.left_of(missed, now) <= 0.0);
-        let missed = sources.get_or_evict(source, || Missed {
+        sources.make_room(&source, |missed| self.level(missed, now) <= 0.0);
+        let missed = sources.get_or_evict(source, || FailureBucket {
             keys: 0.0,
             as_of: now,
         });
-        *missed = Missed {
-            keys: self.left_of(missed, now) + 1.0,
+        *missed = FailureBucket {
+            keys: self.level(missed, now) + 1.0,
             as_of: now,
         };
     }
 
-    fn left_of(&self, missed: &Missed, now: Instant) -> f64 {
+    fn level(&self, missed: &FailureBucket, now: Instant) -> f64 {
         let since_s = now.saturating_duration_since(missed.as_of).as_secs_f64();
         (missed.keys - since_s * self.per_s).max(0.0)
     }
@@ -145,10 +144,10 @@ mod tests {
     #[test]
     fn no_more_sources_are_remembered_than_there_is_room_for() {
         let (guesses, began) = (Guesses::new(1), Instant::now());
-        for number in 0..u32::try_from(Guesses::REMEMBERED).unwrap() + 10 {
+        for number in 0..u32::try_from(Guesses::SOURCES_MAX).unwrap() + 10 {
             let now = began + Duration::from_micros(number.into());
             guesses.count_at(IpAddr::from(number.to_be_bytes()), now);
         }
-        assert_eq!(guesses.sources.lock().unwrap().len(), Guesses::REMEMBERED);
+        assert_eq!(guesses.sources.lock().unwrap().len(), Guesses::SOURCES_MAX);
     }
 }

@@ -56,12 +56,12 @@ pub struct About {
 /// Routes under one path prefix, each with its audit action.
 pub struct Routes<R> {
     below: &'static str,
-    paths: Vec<At>,
+    paths: Vec<PathHandlers>,
     refusal: PhantomData<fn() -> R>,
 }
 
 /// The handlers of one path.
-struct At {
+struct PathHandlers {
     path: &'static str,
     /// The value of the `Allow` header.
     allowed: String,
@@ -104,7 +104,7 @@ impl<R: Refuse> Routes<R> {
                 at.allowed = format!("{}, {method}", at.allowed);
                 at.methods = add(mem::take(&mut at.methods));
             }
-            None => self.paths.push(At {
+            None => self.paths.push(PathHandlers {
                 path,
                 allowed: method.to_owned(),
                 methods: add(MethodRouter::new()),
@@ -121,7 +121,7 @@ impl<R: Refuse> Routes<R> {
 
 impl<R: Refuse> From<Routes<R>> for Router<Arc<Edge>> {
     fn from(routes: Routes<R>) -> Self {
-        let add = |router: Self, at: At| {
+        let add = |router: Self, at: PathHandlers| {
             let path = format!("{}{}", routes.below, at.path);
             router.route(&path, only::<R>(&at.allowed, at.methods))
         };
@@ -161,7 +161,7 @@ fn only<R: Refuse>(allowed: &str, methods: MethodRouter<Arc<Edge>>) -> MethodRou
     methods.head(refuse.clone()).fallback(refuse)
 }
 
-fn entered<R: Refuse, H>(action: Option<Action>, handler: H) -> Entered<Explained<R, H>> {
+fn entered<R: Refuse, H>(action: Option<Action>, handler: H) -> Entered<ErrorRenderer<R, H>> {
     let asked = Asked {
         api: R::API.as_str(),
         counted: None,
@@ -172,7 +172,7 @@ fn entered<R: Refuse, H>(action: Option<Action>, handler: H) -> Entered<Explaine
         refuse: R::at_entrance,
         by_any_name: false,
     };
-    let handler = Explained {
+    let handler = ErrorRenderer {
         handler,
         action,
         refusal: PhantomData,
@@ -181,32 +181,32 @@ fn entered<R: Refuse, H>(action: Option<Action>, handler: H) -> Entered<Explaine
 }
 
 /// A handler wrapper that renders errors with the request's URI and action.
-struct Explained<R, H> {
+struct ErrorRenderer<R, H> {
     handler: H,
     action: Option<Action>,
     refusal: PhantomData<fn() -> R>,
 }
 
-impl<R, H: Clone> Clone for Explained<R, H> {
+impl<R, H: Clone> Clone for ErrorRenderer<R, H> {
     fn clone(&self) -> Self {
         let handler = self.handler.clone();
         Self { handler, ..*self }
     }
 }
 
-impl<R, H, T> Handler<T, Arc<Edge>> for Explained<R, H>
+impl<R, H, T> Handler<T, Arc<Edge>> for ErrorRenderer<R, H>
 where
     R: Refuse,
     H: Handler<T, Arc<Edge>, Future: Unpin>,
 {
-    type Future = Explaining<R, H::Future>;
+    type Future = RenderErrorFuture<R, H::Future>;
 
     fn call(self, request: Request, edge: Arc<Edge>) -> Self::Future {
         let about = About {
             action: self.action,
             uri: request.uri().clone(),
         };
-        Explaining {
+        RenderErrorFuture {
             about,
             answering: self.handler.call(request, edge),
             refusal: PhantomData,
@@ -214,13 +214,13 @@ where
     }
 }
 
-struct Explaining<R, F> {
+struct RenderErrorFuture<R, F> {
     about: About,
     answering: F,
     refusal: PhantomData<fn() -> R>,
 }
 
-impl<R: Refuse, F: Future<Output = Response> + Unpin> Future for Explaining<R, F> {
+impl<R: Refuse, F: Future<Output = Response> + Unpin> Future for RenderErrorFuture<R, F> {
     type Output = Response;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Response> {

@@ -18,7 +18,7 @@ use tokio::time::Instant;
 /// What a request's authorization depends on in addition to its grants, and how to repeat it. Empty if only
 /// the grants matter, as for a client certificate.
 #[derive(Clone, Default)]
-pub struct Basis(Option<Arc<Judged>>);
+pub struct Basis(Option<Arc<BasisState>>);
 
 /// Authorizes one request again, on demand.
 pub trait Judge: Send + Sync {
@@ -70,7 +70,7 @@ pub enum Unjudged {
     Damaged(String),
 }
 
-struct Judged {
+struct BasisState {
     judge: Arc<dyn Judge>,
     by: Mutex<Arc<[Precondition]>>,
     /// The credential with limited uses, of which the request must still spend one, whatever it does.
@@ -85,9 +85,9 @@ type GrantsNow = Arc<dyn Fn() -> Arc<Grants> + Send + Sync>;
 impl Basis {
     /// The basis of a request that `judge` allowed under the preconditions `by`.
     pub fn new(judge: Arc<dyn Judge>, by: Vec<Precondition>) -> Self {
-        Self(Some(Arc::new(Judged {
+        Self(Some(Arc::new(BasisState {
             judge,
-            by: Mutex::new(each_once(by)),
+            by: Mutex::new(deduplicate(by)),
             to_spend: Mutex::default(),
             grants_now: None,
         })))
@@ -96,7 +96,7 @@ impl Basis {
     /// Adds a lookup of the caller's current grants, for work that outlives the request, such as a stream.
     pub fn granting(self, grants_now: impl Fn() -> Arc<Grants> + Send + Sync + 'static) -> Self {
         Self(self.0.map(|judged| {
-            Arc::new(Judged {
+            Arc::new(BasisState {
                 judge: judged.judge.clone(),
                 by: Mutex::new(lock(&judged.by).clone()),
                 to_spend: Mutex::new(*lock(&judged.to_spend)),
@@ -119,13 +119,13 @@ impl Basis {
         };
         let to_spend = *lock(&first.to_spend);
         let by = [&lock(&first.by)[..], &by].concat();
-        let both = Both {
+        let both = BothJudges {
             first: first.judge.clone(),
             second: judge,
         };
-        Self(Some(Arc::new(Judged {
+        Self(Some(Arc::new(BasisState {
             judge: Arc::new(both),
-            by: Mutex::new(each_once(by)),
+            by: Mutex::new(deduplicate(by)),
             to_spend: Mutex::new(to_spend),
             grants_now: first.grants_now.clone(),
         })))
@@ -182,18 +182,18 @@ impl Basis {
             return Ok(true);
         };
         let Judgement { is_allowed, by } = judged.judge.judge(by, deadline).await?;
-        *lock(&judged.by) = each_once(by);
+        *lock(&judged.by) = deduplicate(by);
         Ok(is_allowed)
     }
 }
 
 /// Combines two authorizers, which must both allow the request.
-struct Both {
+struct BothJudges {
     first: Arc<dyn Judge>,
     second: Arc<dyn Judge>,
 }
 
-impl Judge for Both {
+impl Judge for BothJudges {
     fn judge(&self, by: By, deadline: Instant) -> BoxFuture<'_, Result<Judgement, Unjudged>> {
         Box::pin(async move {
             let mut judgement = self.first.judge(by, deadline).await?;
@@ -219,7 +219,7 @@ impl Judge for Both {
 
 /// Removes duplicates, so that apply checks each precondition once. Path resolution and authorization often
 /// yield the same one.
-fn each_once(by: Vec<Precondition>) -> Arc<[Precondition]> {
+fn deduplicate(by: Vec<Precondition>) -> Arc<[Precondition]> {
     let mut each = Vec::with_capacity(by.len());
     for condition in by {
         if !each.contains(&condition) {
@@ -244,9 +244,9 @@ mod tests {
     use super::*;
 
     /// An authorizer with a fixed decision and a precondition on one lease.
-    struct Says(bool, u8);
+    struct FixedJudge(bool, u8);
 
-    impl Judge for Says {
+    impl Judge for FixedJudge {
         fn judge(&self, _: By, _: Instant) -> BoxFuture<'_, Result<Judgement, Unjudged>> {
             Box::pin(async {
                 Ok(Judgement {
@@ -266,13 +266,13 @@ mod tests {
     #[tokio::test]
     async fn what_two_judge_both_have_to_allow() {
         for (first, second) in [(true, true), (true, false), (false, true)] {
-            let basis = Basis::new(Arc::new(Says(first, 1)), vec![living(1)]);
-            let basis = basis.and(Arc::new(Says(second, 2)), vec![living(2), living(1)]);
+            let basis = Basis::new(Arc::new(FixedJudge(first, 1)), vec![living(1)]);
+            let basis = basis.and(Arc::new(FixedJudge(second, 2)), vec![living(2), living(1)]);
             assert_eq!(*basis.by(), [living(1), living(2)]);
             let allowed = basis.judge_again(By::Records, Instant::now()).await;
             assert_eq!(allowed.unwrap(), first && second);
         }
-        let alone = Basis::default().and(Arc::new(Says(true, 1)), vec![living(1)]);
+        let alone = Basis::default().and(Arc::new(FixedJudge(true, 1)), vec![living(1)]);
         assert_eq!(*alone.by(), [living(1)]);
     }
 }

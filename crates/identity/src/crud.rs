@@ -34,11 +34,11 @@ pub struct CrudSettings {
 
 impl CrudSettings {
     /// The custom metadata keys that are sent to the decision point. The Vault API shows them too.
-    const TOLD: [&str; 3] = ["created_by", "created_at", "owner"];
+    const POLICY_METADATA_KEYS: [&str; 3] = ["created_by", "created_at", "owner"];
 
     /// Whether a decision point depends on this custom metadata key. If so, other APIs must not change it.
     pub fn decides_by(&self, key: &str) -> bool {
-        self.decision_point.is_some() && Self::TOLD.contains(&key)
+        self.decision_point.is_some() && Self::POLICY_METADATA_KEYS.contains(&key)
     }
 }
 

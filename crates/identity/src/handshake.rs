@@ -32,13 +32,13 @@ pub struct Handshake {
     /// Whether to send no CA names, so that clients present any certificate.
     asks_for_any: bool,
     provider: Arc<CryptoProvider>,
-    judged: OnceLock<Judged>,
+    judged: OnceLock<PresentedCertificate>,
     /// Set once the client has proved that it has the certificate's private key.
     proof: OnceLock<()>,
 }
 
 /// The kind of certificate that the client presented.
-enum Judged {
+enum PresentedCertificate {
     /// A client certificate or a device certificate.
     Client(ClientCertificate),
     /// A certificate that only a role trusts, or may trust.
@@ -68,7 +68,7 @@ impl Handshake {
     /// The client's certificate after the handshake, if it names a principal.
     pub fn client(&self) -> Option<&ClientCertificate> {
         match self.judged.get() {
-            Some(Judged::Client(client)) => Some(client),
+            Some(PresentedCertificate::Client(client)) => Some(client),
             _ => None,
         }
     }
@@ -76,7 +76,7 @@ impl Handshake {
     /// Whether only a role trusts the certificate. Such a connection has no identity from any other source
     /// either.
     pub(super) fn is_of_role(&self) -> bool {
-        matches!(self.judged.get(), Some(Judged::OfRole))
+        matches!(self.judged.get(), Some(PresentedCertificate::OfRole))
     }
 
     /// Whether the certificate may be used with the cert auth method: the client has its key and is not a
@@ -108,7 +108,7 @@ impl Handshake {
                 Ok(valid)
             }
             // The certificate is ignored anyway, so a bad signature need not fail the handshake.
-            Err(_) if matches!(self.judged.get(), Some(Judged::Any)) => {
+            Err(_) if matches!(self.judged.get(), Some(PresentedCertificate::Any)) => {
                 Ok(HandshakeSignatureValid::assertion())
             }
             Err(error) => Err(error),
@@ -146,11 +146,11 @@ impl ClientCertVerifier for Handshake {
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
         let judged = match self.clients.judge(end_entity, intermediates, now) {
-            Ok(Some(client)) => Judged::Client(client),
-            Ok(None) => Judged::Any,
+            Ok(Some(client)) => PresentedCertificate::Client(client),
+            Ok(None) => PresentedCertificate::Any,
             Err(NoClient {
                 is_for_good: false, ..
-            }) if self.may_be_of_role(end_entity, intermediates) => Judged::OfRole,
+            }) if self.may_be_of_role(end_entity, intermediates) => PresentedCertificate::OfRole,
             Err(NoClient { error, .. }) => return Err(error),
         };
         self.judged.get_or_init(|| judged);
@@ -204,9 +204,9 @@ mod tests {
     use rustls_pki_types::pem::PemObject;
 
     /// Roles that trust one CA, or `None` for roles that cannot be looked up.
-    struct Speaks(Option<Vouchers>);
+    struct FixedRoles(Option<Vouchers>);
 
-    impl KnowsRoles for Speaks {
+    impl KnowsRoles for FixedRoles {
         fn speak_for(&self, chain: &[CertificateDer<'_>]) -> Option<bool> {
             let vouchers = self.0.as_ref()?;
             Some(vouchers.speak_for(chain, UnixTime::now()).is_ok())
@@ -225,7 +225,7 @@ mod tests {
         CertificateDer::from_pem_slice(issued.certificate_pem.as_bytes()).unwrap()
     }
 
-    fn handshake(clients: Option<&CertificateDer<'static>>, roles: Option<Speaks>) -> Arc<Handshake> {
+    fn handshake(clients: Option<&CertificateDer<'static>>, roles: Option<FixedRoles>) -> Arc<Handshake> {
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let mut authorities = RootCertStore::empty();
         authorities.add_parsable_certificates(clients.cloned());
@@ -237,7 +237,7 @@ mod tests {
     #[test]
     fn who_is_known_to_a_role_alone_is_let_through_as_nobody() {
         let ((clients, client_ca), (others, other_ca)) = (authority(), authority());
-        let known = || Some(Speaks(Some(Vouchers::new([&other_ca, &client_ca]))));
+        let known = || Some(FixedRoles(Some(Vouchers::new([&other_ca, &client_ca]))));
         let shown = |shown: &CertificateDer<'_>, roles| {
             let handshake = handshake(Some(&client_ca), roles);
             let verified = handshake.verify_client_cert(shown, &[], UnixTime::now());
@@ -249,8 +249,8 @@ mod tests {
         assert_eq!(shown(&issue(&others), known()), Ok((None, true)));
         assert!(shown(&CertificateDer::from(certificate(&["a"], &[])), known()).is_err());
         // The roles cannot be looked up, so the login will decide.
-        assert_eq!(shown(&issue(&others), Some(Speaks(None))), Ok((None, true)));
-        for nobody in [None, Some(Speaks(Some(Vouchers::new([&client_ca]))))] {
+        assert_eq!(shown(&issue(&others), Some(FixedRoles(None))), Ok((None, true)));
+        for nobody in [None, Some(FixedRoles(Some(Vouchers::new([&client_ca]))))] {
             let refused = shown(&issue(&others), nobody).unwrap_err();
             let reasons = [CertificateError::UnknownIssuer, CertificateError::BadSignature];
             assert!(reasons.map(Error::from).contains(&refused), "{refused:?}");

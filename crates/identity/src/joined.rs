@@ -21,12 +21,12 @@ pub struct ShownDevice {
     pub name: DeviceName,
     /// The certificate in DER.
     pub certificate: CertificateDer<'static>,
-    vouched: Mutex<Vouched>,
+    vouched: Mutex<Verification>,
 }
 
 /// The cached result of verifying a certificate against the device CA.
 #[derive(Clone, Copy, PartialEq, Eq, Default)]
-enum Vouched {
+enum Verification {
     /// Not verified yet.
     #[default]
     Unknown,
@@ -70,30 +70,30 @@ impl ShownDevice {
 
     /// Whether the certificate was verified against this revision of the device CA.
     pub fn is_vouched(&self, unchanged: Precondition) -> bool {
-        *self.vouched() == Vouched::While(unchanged)
+        *self.vouched() == Verification::While(unchanged)
     }
 
     /// Whether the certificate was ever verified.
     pub fn was_vouched(&self) -> bool {
-        matches!(*self.vouched(), Vouched::While(_))
+        matches!(*self.vouched(), Verification::While(_))
     }
 
     /// Caches a successful verification, which is valid while `unchanged` holds.
     pub fn note_vouched(&self, unchanged: Precondition) {
-        *self.vouched() = Vouched::While(unchanged);
+        *self.vouched() = Verification::While(unchanged);
     }
 
     /// Whether the cluster is known not to have signed the certificate.
     pub fn is_strange(&self) -> bool {
-        *self.vouched() == Vouched::Never
+        *self.vouched() == Verification::Never
     }
 
     /// Caches that the cluster did not sign the certificate.
     pub fn note_strange(&self) {
-        *self.vouched() = Vouched::Never;
+        *self.vouched() = Verification::Never;
     }
 
-    fn vouched(&self) -> MutexGuard<'_, Vouched> {
+    fn vouched(&self) -> MutexGuard<'_, Verification> {
         self.vouched.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

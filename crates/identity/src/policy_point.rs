@@ -91,7 +91,7 @@ pub enum Undecided {
 }
 
 /// The obligations that are met automatically, because decisions are never cached.
-const KEPT_BY_ASKING: [&str; 6] = [
+const ALWAYS_MET_OBLIGATIONS: [&str; 6] = [
     "lifetime",
     "max_uses",
     "must_revalidate_on",
@@ -99,8 +99,8 @@ const KEPT_BY_ASKING: [&str; 6] = [
     "ttl_s",
     "uses",
 ];
-const ONE: &str = "access/v1/evaluation";
-const SEVERAL: &str = "access/v1/evaluations";
+const EVALUATION_PATH: &str = "access/v1/evaluation";
+const EVALUATIONS_PATH: &str = "access/v1/evaluations";
 
 impl PolicyPoint {
     /// The decision point's name in audit entries.
@@ -116,7 +116,9 @@ impl PolicyPoint {
         request_id: &str,
         deadline: Instant,
     ) -> Result<Verdict, Undecided> {
-        let answer = self.answer(calls, ONE, question, request_id, deadline).await?;
+        let answer = self
+            .answer(calls, EVALUATION_PATH, question, request_id, deadline)
+            .await?;
         self.verdict(&answer)
     }
 
@@ -135,7 +137,9 @@ impl PolicyPoint {
         let asked = All {
             evaluations: questions,
         };
-        let answer = self.answer(calls, SEVERAL, &asked, request_id, deadline).await?;
+        let answer = self
+            .answer(calls, EVALUATIONS_PATH, &asked, request_id, deadline)
+            .await?;
         let answers = answer.get("evaluations").and_then(Value::as_array);
         let answers = answers.filter(|answers| answers.len() == questions.len());
         let answers = answers.ok_or(Undecided::Unusable)?;
@@ -194,7 +198,7 @@ impl PolicyPoint {
         let obligations = said("obligations").map_or(Some(Vec::new()), named);
         let obligations = obligations.ok_or(Undecided::Unusable)?;
         let is_kept = |obligation: &String| {
-            KEPT_BY_ASKING.contains(&obligation.as_str()) || self.advisory.contains(obligation)
+            ALWAYS_MET_OBLIGATIONS.contains(&obligation.as_str()) || self.advisory.contains(obligation)
         };
         Ok(Verdict {
             is_permitted: decision && obligations.iter().all(is_kept),

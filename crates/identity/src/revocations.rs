@@ -83,7 +83,7 @@ pub enum RevokeError {
 /// A revocation's value. It is stored unencrypted, because a fingerprint reveals nothing without the
 /// certificate.
 #[derive(Serialize, Deserialize)]
-struct Stored {
+struct RevocationValue {
     fingerprint: [u8; 32],
 }
 
@@ -98,7 +98,7 @@ const STRANGE_MAX: usize = 10_000;
 /// certificate would be served.
 const BOUND_MIN: Duration = Duration::from_secs(2);
 /// How long to wait for further changes, so that they are processed in one batch.
-const TOGETHER: Duration = Duration::from_millis(50);
+const BATCH_DELAY: Duration = Duration::from_millis(50);
 
 impl Revocations {
     /// Loads the revocations and keeps them current until the last handle is dropped. `bound` is the maximum
@@ -202,7 +202,7 @@ impl Revocations {
                 None => None,
             };
             let fingerprint = stored
-                .and_then(|stored| codec::decode::<Stored>(&stored.ciphertext).ok())
+                .and_then(|stored| codec::decode::<RevocationValue>(&stored.ciphertext).ok())
                 .map(|stored| Fingerprint(stored.fingerprint))
                 .filter(|fingerprint| fingerprint.start() == name.0);
             all.push(Revoked {
@@ -241,13 +241,13 @@ impl Revocations {
             .filter(|(_, place)| place.secret.is_some() || !place.tombstones.is_empty());
         self.certificates.revoke(revoked.map(|(name, _)| name.0));
         if self.certificates.revoked_count() > before {
-            self.say_if_own();
+            self.log_if_own_is_revoked();
         }
         Ok(())
     }
 
     /// Logs an error if this node's own certificate is revoked, which is otherwise hard to diagnose.
-    fn say_if_own(&self) {
+    fn log_if_own_is_revoked(&self) {
         for (fingerprint, shown) in self.certificates.all_shown() {
             if shown.by == ShownBy::Itself && self.certificates.is_revoked(&fingerprint) {
                 tracing::error!(
@@ -265,7 +265,7 @@ const SYSTEM: Token = Token::SYSTEM_NAMESPACE;
 
 async fn follow(revocations: Weak<Revocations>, mut changes: broadcast::Receiver<Change>) {
     let mut confirm_at = Instant::now();
-    let mut unread = Unread::default();
+    let mut unread = PendingChanges::default();
     loop {
         let changed = tokio::select! {
             changed = changes.recv() => Some(changed),
@@ -279,7 +279,7 @@ async fn follow(revocations: Weak<Revocations>, mut changes: broadcast::Receiver
         };
         let mut known = None;
         match &changed {
-            Some(_) => sleep(TOGETHER).await,
+            Some(_) => sleep(BATCH_DELAY).await,
             None => {
                 let (asked, now) = (revocations.cluster.note_time(), Instant::now());
                 confirm_at = now + revocations.bound / 2;
@@ -317,9 +317,9 @@ async fn follow(revocations: Weak<Revocations>, mut changes: broadcast::Receiver
         });
         unread = reading.await.unwrap_or_else(|_| {
             tracing::error!(target: LOG_TARGET, "reading the revoked certificates panicked");
-            Unread {
+            PendingChanges {
                 is_unclear: true,
-                ..Unread::default()
+                ..PendingChanges::default()
             }
         });
     }
@@ -328,13 +328,13 @@ async fn follow(revocations: Weak<Revocations>, mut changes: broadcast::Receiver
 /// The state changes since the revocations were last loaded. After a failed load they stay pending, and the
 /// list does not count as current.
 #[derive(Default)]
-struct Unread {
+struct PendingChanges {
     secrets: Vec<SecretId>,
     /// Whether changes were missed, so that anything may have changed.
     is_unclear: bool,
 }
 
-impl Unread {
+impl PendingChanges {
     /// Reloads the revocations if a pending change may affect them.
     fn read(
         &mut self,
@@ -364,7 +364,7 @@ fn concern_revocations(view: &StateView, secrets: &[SecretId]) -> io::Result<boo
 /// The command that creates a revocation's row, unless it exists. The caller audits who requested it, and the
 /// state machine audits the write itself.
 fn command(fingerprint: Fingerprint) -> Command {
-    let stored = Stored {
+    let stored = RevocationValue {
         fingerprint: fingerprint.0,
     };
     let put = Put {
@@ -414,7 +414,7 @@ mod tests {
     #[test]
     fn what_could_not_be_read_is_read_later() {
         let fails = || io::Error::other("the disk");
-        let changed = || Unread {
+        let changed = || PendingChanges {
             secrets: vec![SecretId([1; 16])],
             is_unclear: false,
         };

@@ -42,7 +42,7 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long the daemon's status is cached.
 const STATUS_LIFETIME: Duration = Duration::from_secs(10);
 /// The minimum interval between warnings about invalid rules, which recur with every connection.
-const TELL_EVERY: Duration = Duration::from_secs(60);
+const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 /// The maximum size of a response. A status can list every peer.
 const ANSWER_LIMIT_BYTES: usize = 16 << 20;
 
@@ -141,7 +141,7 @@ impl Tailscale {
     fn tell(&self, unusable: &[UnusableRule]) {
         let Some(first) = unusable.first() else { return };
         let mut told = self.told.lock().unwrap_or_else(PoisonError::into_inner);
-        if told.is_none_or(|told| told.elapsed() >= TELL_EVERY) {
+        if told.is_none_or(|told| told.elapsed() >= WARNING_INTERVAL) {
             *told = Some(Instant::now());
             tracing::warn!(
                 target: LOG_TARGET,

@@ -36,7 +36,7 @@ struct ActivityState {
 }
 
 /// A guard that counts a request as in flight until its response is sent or the client cancels it.
-pub(super) struct Busy {
+pub(super) struct InFlightGuard {
     activity: Arc<Activity>,
     /// Set once there is a response. It holds the request's slot until the last byte is sent.
     arrival: Option<Arc<Arrival>>,
@@ -44,25 +44,25 @@ pub(super) struct Busy {
 
 /// A response body that tracks its unsent chunks. A chunk counts as unsent until its bytes are written and
 /// hyper polls for the next one, so a peer that grants no more flow-control window also times out.
-pub(super) struct Sending {
+pub(super) struct TrackedBody {
     body: Body,
-    waiting: Option<Arc<Waiting>>,
+    waiting: Option<Arc<UnsentGuard>>,
     has_begun: bool,
     /// The request's span if the body is a stream. Sending a complete body runs no code that logs.
     span: Span,
-    busy: Arc<Busy>,
+    busy: Arc<InFlightGuard>,
 }
 
 /// A guard that marks a response or chunk as unsent until it is dropped.
-struct Waiting {
-    busy: Arc<Busy>,
+struct UnsentGuard {
+    busy: Arc<InFlightGuard>,
     number: u64,
 }
 
 /// A chunk's bytes. They are dropped when they have been passed to TLS, or when their stream closes.
-struct Unsent {
+struct UnsentBytes {
     bytes: Bytes,
-    _waiting: Arc<Waiting>,
+    _waiting: Arc<UnsentGuard>,
 }
 
 impl Activity {
@@ -80,13 +80,13 @@ impl Activity {
         })
     }
 
-    pub(super) fn begin(self: &Arc<Self>) -> Busy {
+    pub(super) fn begin(self: &Arc<Self>) -> InFlightGuard {
         let mut state = self.state();
         state.in_flight += 1;
         if !mem::replace(&mut state.has_had_request, true) {
             self.first_request.notify_one();
         }
-        Busy {
+        InFlightGuard {
             activity: self.clone(),
             arrival: None,
         }
@@ -122,18 +122,18 @@ impl Activity {
     }
 }
 
-impl Busy {
+impl InFlightGuard {
     pub(super) fn note_unread_body(&self) {
         self.activity.state().has_unread_body = true;
     }
 }
 
-impl Sending {
+impl TrackedBody {
     /// Wraps a request's response body; the request ends when it is dropped. A streamed body releases the
     /// request's slot immediately, because the limit on open streams bounds it instead.
-    pub(super) fn new(mut busy: Busy, arrival: Arc<Arrival>, body: Body) -> Self {
+    pub(super) fn new(mut busy: InFlightGuard, arrival: Arc<Arrival>, body: Body) -> Self {
         let span = if hyper::body::Body::size_hint(&body).exact().is_none() {
-            arrival.give_back();
+            arrival.release_slot();
             arrival.span.clone()
         } else {
             Span::none()
@@ -142,7 +142,7 @@ impl Sending {
         let busy = Arc::new(busy);
         Self {
             body,
-            waiting: Some(Waiting::new(&busy)),
+            waiting: Some(UnsentGuard::new(&busy)),
             has_begun: false,
             span,
             busy,
@@ -150,8 +150,8 @@ impl Sending {
     }
 }
 
-impl Waiting {
-    fn new(busy: &Arc<Busy>) -> Arc<Self> {
+impl UnsentGuard {
+    fn new(busy: &Arc<InFlightGuard>) -> Arc<Self> {
         let mut state = busy.activity.state();
         state.answered += 1;
         let number = state.answered;
@@ -164,14 +164,14 @@ impl Waiting {
 
     /// Keeps this guard alive as long as the bytes.
     fn with(self: Arc<Self>, bytes: Bytes) -> Bytes {
-        Bytes::from_owner(Unsent {
+        Bytes::from_owner(UnsentBytes {
             bytes,
             _waiting: self,
         })
     }
 }
 
-impl hyper::body::Body for Sending {
+impl hyper::body::Body for TrackedBody {
     type Data = Bytes;
     type Error = axum::Error;
 
@@ -188,7 +188,7 @@ impl hyper::body::Body for Sending {
         let Some(part) = ready!(Pin::new(&mut answer.body).poll_frame(context)?) else {
             return Poll::Ready(None);
         };
-        let waiting = waiting.unwrap_or_else(|| Waiting::new(&answer.busy));
+        let waiting = waiting.unwrap_or_else(|| UnsentGuard::new(&answer.busy));
         answer.waiting = Some(waiting.clone());
         Poll::Ready(Some(Ok(part.map_data(|bytes| waiting.with(bytes)))))
     }
@@ -202,13 +202,13 @@ impl hyper::body::Body for Sending {
     }
 }
 
-impl AsRef<[u8]> for Unsent {
+impl AsRef<[u8]> for UnsentBytes {
     fn as_ref(&self) -> &[u8] {
         &self.bytes
     }
 }
 
-impl Drop for Busy {
+impl Drop for InFlightGuard {
     fn drop(&mut self) {
         let mut state = self.activity.state();
         state.in_flight -= 1;
@@ -216,7 +216,7 @@ impl Drop for Busy {
     }
 }
 
-impl Drop for Waiting {
+impl Drop for UnsentGuard {
     fn drop(&mut self) {
         let mut state = self.busy.activity.state();
         state.unsent.retain(|(unsent, _)| *unsent != self.number);

@@ -5,7 +5,7 @@
 //! to the limits and leaves no unzeroized copy, and an unread body can be drained after the handler returns.
 
 use super::{
-    entrance::{Refused, Verdict},
+    entrance::{GuardResults, Refused},
     large_answers::NoRoom,
     slots::Slot,
 };
@@ -44,7 +44,7 @@ pub struct Arrival {
     /// Entered while the request is handled, so that log lines have its id.
     pub(super) span: Span,
     /// The results of the `Host` and `Origin` checks.
-    entrance: Verdict,
+    entrance: GuardResults,
     /// Whether the request has `Expect`, so that the client waits before sending the body.
     asks_first: bool,
     /// Whether the handler is waiting for the body, and so has not started any operation.
@@ -87,7 +87,7 @@ pub enum BodyError {
 impl Arrival {
     pub(super) fn new(
         connection: Arc<ConnectionIdentity>,
-        entrance: Verdict,
+        entrance: GuardResults,
         headers: &HeaderMap,
         body: Body,
     ) -> Arc<Self> {
@@ -150,7 +150,7 @@ impl Arrival {
     }
 
     /// Releases the slot before the response is sent.
-    pub(super) fn give_back(&self) {
+    pub(super) fn release_slot(&self) {
         self.state().slot = None;
     }
 
@@ -173,7 +173,7 @@ impl Arrival {
         let read = {
             let mut reading = pin!(read_whole(&mut body, limit_bytes));
             self.is_reading.store(true, Ordering::Relaxed);
-            let read = match twice(reading.as_mut()).await {
+            let read = match poll_twice(reading.as_mut()).await {
                 Some(read) => Ok(read),
                 None => timeout(Duration::from_millis(limit_ms), reading).await,
             };
@@ -247,7 +247,7 @@ impl Asked {
 
 /// Polls a future twice, with a yield in between. hyper delivers a body only after it is first polled, even
 /// if it has already arrived, and that common case should not need a timer.
-async fn twice<F: Future>(mut reading: Pin<&mut F>) -> Option<F::Output> {
+async fn poll_twice<F: Future>(mut reading: Pin<&mut F>) -> Option<F::Output> {
     let mut is_first = true;
     poll_fn(|context| match reading.as_mut().poll(context) {
         Poll::Ready(read) => Poll::Ready(Some(read)),
@@ -310,7 +310,7 @@ pub(super) mod tests {
     pub(crate) fn arrival(body: Body) -> Arc<Arrival> {
         let address = "127.0.0.1:1".parse().unwrap();
         let connection = Arc::new(ConnectionIdentity::new(address, address, None));
-        let entrance = Verdict {
+        let entrance = GuardResults {
             host: Ok(()),
             page: Ok(()),
         };

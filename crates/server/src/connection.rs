@@ -39,7 +39,7 @@ use tokio_util::sync::CancellationToken;
 const LOG_TARGET: &str = "conclave::server::connection";
 
 /// The events that close a connection from the server's side.
-pub(super) struct Ending {
+pub(super) struct CloseTriggers {
     /// Cancelled at shutdown. The connection finishes its requests and accepts no more.
     pub(super) gracefully: CancellationToken,
     /// A reload of the certificates closes the connection too, and may reject its client.
@@ -53,7 +53,7 @@ pub(super) async fn serve(
     remote: SocketAddr,
     requests: Arc<Requests>,
     limits: ListenerLimits,
-    ending: Ending,
+    ending: CloseTriggers,
 ) {
     let client = ending.tls.handshake(&ending.in_use);
     let config = ending.in_use.config(client.clone());
@@ -76,7 +76,7 @@ pub(super) async fn serve(
     let is_http2 = tls.alpn_protocol() == Some(b"h2");
     let expires = certificate.map(|certificate| {
         let rest = certificate.not_after.duration_since(SystemTime::now());
-        Instant::now() + rest.unwrap_or_default().min(LONGEST_LIFETIME)
+        Instant::now() + rest.unwrap_or_default().min(LIFETIME_MAX)
     });
     // Anyone can present a device certificate, because it is verified per request and not in the handshake.
     let vouched_for = certificate.filter(|certificate| !certificate.is_device());
@@ -173,8 +173,8 @@ pub(super) async fn serve(
             if !parts.read_buf.is_empty() {
                 let text = "the request's headers took too long\n";
                 let stream = parts.io.into_inner();
-                let told = dismiss(stream, &parts.read_buf, "408 Request Timeout", text);
-                let _ = timeout(FAREWELL, told).await;
+                let told = send_raw_error(stream, &parts.read_buf, "408 Request Timeout", text);
+                let _ = timeout(CLOSE_TIMEOUT, told).await;
             }
         } else if activity.has_unread_body() && activity.unsent_since().is_none() {
             let (socket, _) = connection.into_parts().io.into_inner().into_inner();
@@ -205,19 +205,19 @@ const CLIENT_REFUSED: &str = "the client's certificate was revoked, or its CA wi
 /// The maximum number of concurrent requests on one HTTP/2 connection, including those with unsent responses.
 const MAX_STREAMS: u32 = 64;
 /// How long a peer may take to read a final error, and how long a rejected client's requests may still run.
-const FAREWELL: Duration = Duration::from_secs(1);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Limits for discarding a request body after the response was sent.
 const LINGER_TIMEOUT: Duration = Duration::from_secs(5);
 const LINGER_BYTES_MAX: u64 = 64 << 20;
 /// The cap on a certificate's remaining lifetime when the connection's expiry is computed.
-const LONGEST_LIFETIME: Duration = Duration::from_secs(365 * 24 * 60 * 60);
+const LIFETIME_MAX: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 
 /// Completes the TLS handshake. A peer that sends plain HTTP gets an explanation in plain HTTP.
 async fn handshake(mut stream: TcpStream, config: Arc<ServerConfig>) -> io::Result<TlsStream<TcpStream>> {
     let mut first = [0; HEAD.len()];
     if stream.peek(&mut first).await? > 0 && first[0].is_ascii_uppercase() {
         let text = "this port speaks HTTPS; use https://\n";
-        dismiss(&mut stream, &first, "400 Bad Request", text).await?;
+        send_raw_error(&mut stream, &first, "400 Bad Request", text).await?;
         return Err(io::Error::other("the peer speaks plain HTTP"));
     }
     stream.set_nodelay(true)?;
@@ -229,7 +229,7 @@ const HEAD: &[u8] = b"HEAD ";
 
 /// Writes an HTTP error directly to the stream, and waits until the peer closes it. `request` is the start of
 /// the request.
-async fn dismiss(
+async fn send_raw_error(
     mut stream: impl AsyncRead + AsyncWrite + Unpin,
     request: &[u8],
     status: &str,
@@ -330,7 +330,7 @@ async fn drive<C: GracefulConnection>(
                 if closed_by.is_none() {
                     connection.as_mut().graceful_shutdown();
                 }
-                let by = Instant::now() + FAREWELL;
+                let by = Instant::now() + CLOSE_TIMEOUT;
                 closed_by = Some(closed_by.map_or(by, |earlier| earlier.min(by)));
             }
         }

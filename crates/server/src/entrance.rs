@@ -24,7 +24,7 @@ pub enum Refused {
 
 /// The results of both checks. The route decides which of them apply.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Verdict {
+pub(super) struct GuardResults {
     /// The result of the `Host` check.
     pub(super) host: Result<(), Refused>,
     /// The result of the `Origin` and cross-site checks.
@@ -34,14 +34,14 @@ pub(super) struct Verdict {
 impl Entrance {
     /// Runs the checks on a request that arrived at the address `local`. The names in the listener's
     /// `certificate`, in lower case, are allowed hosts too.
-    pub(super) fn look_at(
+    pub(super) fn inspect(
         &self,
         uri: &Uri,
         headers: &HeaderMap,
         local: IpAddr,
         certificate: &[String],
-    ) -> Verdict {
-        Verdict {
+    ) -> GuardResults {
+        GuardResults {
             host: self.check_host(uri, headers, local, certificate),
             page: self.check_page(headers),
         }
@@ -55,7 +55,7 @@ impl Entrance {
         local: IpAddr,
         certificate: &[String],
     ) -> Result<(), Refused> {
-        let verdict = self.look_at(uri, headers, local, certificate);
+        let verdict = self.inspect(uri, headers, local, certificate);
         verdict.host.and(verdict.page)
     }
 

@@ -11,23 +11,23 @@ use std::{
 };
 
 /// One node's budget for large responses.
-pub(super) struct LargeAnswers {
+pub(super) struct ResponseBudget {
     /// A response above this size counts as large.
     from_bytes: usize,
     limit_bytes: usize,
-    waiting: Mutex<Waiting>,
+    waiting: Mutex<ReservedBytes>,
 }
 
 #[derive(Default)]
-struct Waiting {
+struct ReservedBytes {
     bytes: usize,
     /// Has entries only for principals with waiting responses.
     by_principal: BTreeMap<Principal, usize>,
 }
 
 /// The reservation for one response, released on drop.
-pub(super) struct Room {
-    answers: Arc<LargeAnswers>,
+pub(super) struct Reservation {
+    answers: Arc<ResponseBudget>,
     principal: Principal,
     bytes: usize,
 }
@@ -41,7 +41,7 @@ pub enum NoRoom {
     Ever,
 }
 
-impl LargeAnswers {
+impl ResponseBudget {
     pub(super) fn new(from_bytes: usize, limit_bytes: usize) -> Arc<Self> {
         Arc::new(Self {
             from_bytes,
@@ -55,7 +55,7 @@ impl LargeAnswers {
         self: &Arc<Self>,
         principal: &Principal,
         bytes: usize,
-    ) -> Result<Option<Room>, NoRoom> {
+    ) -> Result<Option<Reservation>, NoRoom> {
         if bytes <= self.from_bytes {
             return Ok(None);
         }
@@ -70,19 +70,19 @@ impl LargeAnswers {
         }
         waiting.bytes += bytes;
         waiting.by_principal.insert(principal.clone(), own + bytes);
-        Ok(Some(Room {
+        Ok(Some(Reservation {
             answers: self.clone(),
             principal: principal.clone(),
             bytes,
         }))
     }
 
-    fn waiting(&self) -> MutexGuard<'_, Waiting> {
+    fn waiting(&self) -> MutexGuard<'_, ReservedBytes> {
         self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Drop for Room {
+impl Drop for Reservation {
     fn drop(&mut self) {
         let mut waiting = self.answers.waiting();
         waiting.bytes -= self.bytes;
@@ -105,7 +105,7 @@ mod tests {
 
     #[test]
     fn what_waits_is_bounded_for_the_node_and_for_each_principal() {
-        let answers = LargeAnswers::new(10, 100);
+        let answers = ResponseBudget::new(10, 100);
         let (a, b) = (principal("a"), principal("b"));
         let room = |who: &Principal, bytes| answers.room(who, bytes).map(Option::unwrap);
         let _first = room(&a, 12).ok().unwrap();
@@ -124,10 +124,10 @@ mod tests {
 
     #[test]
     fn small_answers_need_no_room_and_nothing_is_remembered_of_those_that_are_gone() {
-        let answers = LargeAnswers::new(10, 0);
+        let answers = ResponseBudget::new(10, 0);
         assert!(answers.room(&principal("a"), 10).is_ok_and(|room| room.is_none()));
         assert!(answers.room(&principal("a"), 11).is_err());
-        let answers = LargeAnswers::new(0, 10);
+        let answers = ResponseBudget::new(0, 10);
         for name in ["a", "b"] {
             drop(answers.room(&principal(name), 10));
         }

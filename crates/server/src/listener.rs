@@ -92,7 +92,7 @@ impl Listener {
                     continue;
                 }
             };
-            let ending = connection::Ending {
+            let ending = connection::CloseTriggers {
                 gracefully: stop.clone(),
                 in_use: tls.in_use(),
                 tls: tls.clone(),
@@ -537,7 +537,7 @@ mod tests {
     /// The first bytes of an HTTP/2 client: the preface and an empty SETTINGS frame.
     const HTTP_2_PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
     /// Long enough that only a hang reaches it.
-    const PATIENCE: Duration = Duration::from_secs(60);
+    const HANG_TIMEOUT: Duration = Duration::from_secs(60);
     const HOUR: Duration = Duration::from_secs(3600);
 
     async fn large_http_2(
@@ -570,14 +570,14 @@ mod tests {
         assert_eq!(Arc::strong_count(&server.handler.large), 2);
         // The stream is reset.
         drop(answer);
-        timeout(PATIENCE, gone(&server)).await.unwrap();
+        timeout(HANG_TIMEOUT, gone(&server)).await.unwrap();
 
         let (answer, _connection) = large_http_2(&server).await;
         let whole = http_body_util::BodyExt::collect(answer.into_body())
             .await
             .unwrap();
         assert_eq!(whole.to_bytes().len(), 32 << 20);
-        timeout(PATIENCE, gone(&server)).await.unwrap();
+        timeout(HANG_TIMEOUT, gone(&server)).await.unwrap();
     }
 
     #[tokio::test]
@@ -589,8 +589,8 @@ mod tests {
         })
         .await;
         let (_answer, connection) = large_http_2(&server).await;
-        timeout(PATIENCE, gone(&server)).await.unwrap();
-        let _ = timeout(PATIENCE, connection).await.unwrap();
+        timeout(HANG_TIMEOUT, gone(&server)).await.unwrap();
+        let _ = timeout(HANG_TIMEOUT, connection).await.unwrap();
 
         let mut stream = server.connect(None, b"http/1.1").await.unwrap();
         stream
@@ -600,7 +600,7 @@ mod tests {
         let mut start = [0; 12];
         stream.read_exact(&mut start).await.unwrap();
         assert_eq!(&start, b"HTTP/1.1 200");
-        timeout(PATIENCE, gone(&server)).await.unwrap();
+        timeout(HANG_TIMEOUT, gone(&server)).await.unwrap();
     }
 
     /// Waits until every large response has been dropped.
@@ -624,7 +624,7 @@ mod tests {
         // The server's SETTINGS frame shows that it is serving the connection.
         stream.read_exact(&mut [0; 9]).await.unwrap();
         server.tls.reload_own().unwrap();
-        let _ = timeout(PATIENCE, read_to_end(&mut stream)).await.unwrap();
+        let _ = timeout(HANG_TIMEOUT, read_to_end(&mut stream)).await.unwrap();
     }
 
     #[tokio::test]
@@ -656,7 +656,7 @@ mod tests {
                 if stream.write_all(first).await.is_err() || stream.read_exact(&mut [0; 9]).await.is_err() {
                     continue;
                 }
-                let _ = timeout(PATIENCE, read_to_end(&mut stream)).await.unwrap();
+                let _ = timeout(HANG_TIMEOUT, read_to_end(&mut stream)).await.unwrap();
                 break;
             }
         }
@@ -690,7 +690,7 @@ mod tests {
         let leaf = CertificateDer::from_pem_slice(stolen.certificate_pem.as_bytes()).unwrap();
         server.tls.certificates.revoke([Fingerprint::of(&leaf).start()]);
         for stream in &mut ended {
-            let _ = timeout(PATIENCE, read_to_end(stream)).await.unwrap();
+            let _ = timeout(HANG_TIMEOUT, read_to_end(stream)).await.unwrap();
         }
         assert!(server.who(Some(&stolen)).await.is_err());
         assert_eq!(server.who(Some(&other)).await.unwrap(), "cn:a");

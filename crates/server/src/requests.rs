@@ -2,7 +2,7 @@
 //! sent, and records metrics. No log line names a secret or a user.
 
 use super::{
-    activity::{Busy, Sending},
+    activity::{InFlightGuard, TrackedBody},
     arrival::{Arrival, Asked},
     entrance::Entrance,
     tls::Tls,
@@ -56,16 +56,16 @@ impl Requests {
     pub(super) async fn answer(
         &self,
         connection: Arc<ConnectionIdentity>,
-        busy: Busy,
+        busy: InFlightGuard,
         request: Request<Incoming>,
-    ) -> Response<Sending> {
+    ) -> Response<TrackedBody> {
         let began = Instant::now();
         let (mut parts, body) = request.into_parts();
         let entrance = {
             let certificate = &self.tls.in_use().names;
             let local = connection.local.ip();
             self.entrance
-                .look_at(&parts.uri, &parts.headers, local, certificate)
+                .inspect(&parts.uri, &parts.headers, local, certificate)
         };
         let arrival = Arrival::new(connection, entrance, &parts.headers, Body::new(body));
         parts.extensions.insert(arrival.clone());
@@ -78,7 +78,7 @@ impl Requests {
             .router
             .clone()
             .call(Request::from_parts(parts, Body::empty()));
-        let answered = Answering::new(answering, arrival.clone(), began).await;
+        let answered = ResponseFuture::new(answering, arrival.clone(), began).await;
         let mut response = answered.unwrap_or_else(|| {
             let mut response = Response::new(Body::from("internal error\n"));
             *response.status_mut() = StatusCode::INTERNAL_SERVER_ERROR;
@@ -90,7 +90,7 @@ impl Requests {
             busy.note_unread_body();
         }
         complete(&mut response, &arrival.request_id, is_head);
-        response.map(|body| Sending::new(busy, arrival, body))
+        response.map(|body| TrackedBody::new(busy, arrival, body))
     }
 }
 
@@ -99,7 +99,7 @@ impl Requests {
 /// An accepted request runs to completion even if the client disconnects, so that nothing is left half done
 /// or half audited: if the future is dropped early, it continues as its own task and is still counted. A
 /// request that is still reading its body has started nothing, and is cancelled with its connection.
-struct Answering {
+struct ResponseFuture {
     /// `None` after completion.
     answering: Option<CatchUnwind<AssertUnwindSafe<RouteFuture<Infallible>>>>,
     has_begun: bool,
@@ -107,7 +107,7 @@ struct Answering {
     began: Instant,
 }
 
-impl Answering {
+impl ResponseFuture {
     fn new(answering: RouteFuture<Infallible>, arrival: Arc<Arrival>, began: Instant) -> Self {
         Self {
             answering: Some(AssertUnwindSafe(answering).catch_unwind()),
@@ -118,7 +118,7 @@ impl Answering {
     }
 }
 
-impl Future for Answering {
+impl Future for ResponseFuture {
     type Output = Option<Response>;
 
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Response>> {
@@ -134,7 +134,7 @@ impl Future for Answering {
     }
 }
 
-impl Drop for Answering {
+impl Drop for ResponseFuture {
     fn drop(&mut self) {
         let is_accepted = self.has_begun && !self.arrival.is_reading();
         let answering = self.answering.take().filter(|_| is_accepted);
@@ -237,7 +237,7 @@ mod tests {
         let mut router: Router = Router::new().route("/", any(handler));
         let arrival = arrival(Body::empty());
         let routed = router.call(Request::new(Body::empty()));
-        let mut answering = Answering::new(routed, arrival.clone(), Instant::now());
+        let mut answering = ResponseFuture::new(routed, arrival.clone(), Instant::now());
         assert!(poll!(&mut answering).is_pending());
         assert_eq!(Span::current().id(), None);
         drop(answering);
@@ -257,7 +257,7 @@ mod tests {
             Ok::<_, Infallible>("part")
         };
         let body = Body::from_stream(stream::once(part));
-        let sending = Sending::new(Activity::new().begin(), arrival, body);
+        let sending = TrackedBody::new(Activity::new().begin(), arrival, body);
         assert_eq!(sending.collect().await.unwrap().to_bytes(), "part");
     }
 }

@@ -7,7 +7,7 @@
 
 use super::{
     body_pacer::BodyPacer,
-    large_answers::{LargeAnswers, NoRoom, Room},
+    large_answers::{NoRoom, Reservation, ResponseBudget},
 };
 use conclave_config::LimitsSection;
 use conclave_service::operations::{Caller, Permit};
@@ -24,7 +24,7 @@ pub struct Slots {
     without_grants: Arc<Semaphore>,
     logins: Arc<Semaphore>,
     login_bodies: Arc<BodyPacer>,
-    large_answers: Arc<LargeAnswers>,
+    large_answers: Arc<ResponseBudget>,
 }
 
 /// One request's slot, released on drop.
@@ -33,9 +33,9 @@ pub struct Slot {
     permit: Permit,
     /// `None` if the caller is authenticated.
     body_pacer: Option<Arc<BodyPacer>>,
-    large_answers: Arc<LargeAnswers>,
+    large_answers: Arc<ResponseBudget>,
     /// The budget reservation of the response, if it is large.
-    room: Option<Room>,
+    room: Option<Reservation>,
 }
 
 impl Slots {
@@ -48,7 +48,7 @@ impl Slots {
             without_grants: Arc::new(Semaphore::new((limits.requests_in_flight / 16).max(1))),
             logins: Arc::new(Semaphore::new((limits.requests_in_flight / 4).max(1))),
             login_bodies: Arc::new(BodyPacer::new(Instant::now())),
-            large_answers: LargeAnswers::new(limits.body_bytes, limits.large_answer_bytes),
+            large_answers: ResponseBudget::new(limits.body_bytes, limits.large_answer_bytes),
         }
     }
 
@@ -93,7 +93,7 @@ impl Slot {
 mod tests {
     use super::*;
     use crate::{
-        activity::{Activity, Sending},
+        activity::{Activity, TrackedBody},
         arrival::tests::arrival,
     };
     use axum::body::Body;
@@ -210,7 +210,7 @@ mod tests {
         assert_eq!(slot.make_room(8), Ok(()));
         let arrival = arrival(Body::empty());
         arrival.keep(slot);
-        let mut answer = Sending::new(Activity::new().begin(), arrival, Body::from("a value"));
+        let mut answer = TrackedBody::new(Activity::new().begin(), arrival, Body::from("a value"));
         let sent = answer.frame().await.unwrap().unwrap().into_data().unwrap();
         drop(answer);
         let rest = sent.slice(2..);

@@ -56,8 +56,8 @@ pub struct InUse {
     pub names: Vec<String>,
     /// When the API certificate expires.
     pub expires: SystemTime,
-    own: Own,
-    clients: Clients,
+    own: ServerIdentity,
+    clients: ClientTrust,
     verifier: Arc<ClientVerifier>,
     /// Cancelled when a reload replaces this version.
     pub(super) replaced: CancellationToken,
@@ -66,9 +66,9 @@ pub struct InUse {
 impl Tls {
     /// Reads the files.
     pub fn load(files: &TlsSection, certificates: Arc<Certificates>) -> Result<Self, String> {
-        let clients = Clients::read(files)?;
-        clients.say_remarks();
-        let in_use = InUse::new(files, Own::read(files)?, clients, &certificates)?;
+        let clients = ClientTrust::read(files)?;
+        clients.log_warnings();
+        let in_use = InUse::new(files, ServerIdentity::read(files)?, clients, &certificates)?;
         Ok(Self {
             files: files.clone(),
             certificates,
@@ -91,7 +91,7 @@ impl Tls {
 
     /// Reloads the API's certificate and key.
     pub fn reload_own(&self) -> Result<(), String> {
-        let own = Own::read(&self.files)?;
+        let own = ServerIdentity::read(&self.files)?;
         // Startup accepts such a certificate, because the clock may be wrong. A reload keeps the working one.
         if !(own.certificate.begins..own.certificate.ends).contains(&SystemTime::now()) {
             let path = self.files.api_certificate.display();
@@ -116,7 +116,7 @@ impl Tls {
             Ok(lists) => clients.lists = lists,
             Err(error) => errors.push(format!("the clients' revocation lists are old: {error}")),
         }
-        clients.say_remarks();
+        clients.log_warnings();
         let replaced = self.replace(in_use.own.clone(), clients);
         errors.extend(
             replaced
@@ -126,7 +126,7 @@ impl Tls {
         errors
     }
 
-    fn replace(&self, own: Own, clients: Clients) -> Result<(), String> {
+    fn replace(&self, own: ServerIdentity, clients: ClientTrust) -> Result<(), String> {
         let new = Arc::new(InUse::new(&self.files, own, clients, &self.certificates)?);
         let mut in_use = self.in_use.write().unwrap_or_else(PoisonError::into_inner);
         std::mem::replace(&mut *in_use, new).replaced.cancel();
@@ -171,19 +171,19 @@ impl Tls {
 /// Validates the files. The first result is for the API's own certificate, the second for the client CAs and
 /// revocation lists. Errors start with the file's path.
 pub fn check(files: &TlsSection) -> [Result<(), String>; 2] {
-    let clients = Clients::read(files).and_then(|clients| clients.verifier(files, &Arc::default()));
-    [Own::read(files).map(drop), clients.map(drop)]
+    let clients = ClientTrust::read(files).and_then(|clients| clients.verifier(files, &Arc::default()));
+    [ServerIdentity::read(files).map(drop), clients.map(drop)]
 }
 
 impl InUse {
     fn new(
         files: &TlsSection,
-        own: Own,
-        clients: Clients,
+        own: ServerIdentity,
+        clients: ClientTrust,
         known: &Arc<Certificates>,
     ) -> Result<Self, String> {
         let versions = if files.api_requires_tls_1_3 {
-            TLS_1_3_ALONE
+            TLS_1_3_ONLY
         } else {
             rustls::DEFAULT_VERSIONS
         };
@@ -216,7 +216,7 @@ impl InUse {
     }
 }
 
-const TLS_1_3_ALONE: &[&SupportedProtocolVersion] = &[&TLS13];
+const TLS_1_3_ONLY: &[&SupportedProtocolVersion] = &[&TLS13];
 
 fn provider() -> Arc<CryptoProvider> {
     Arc::new(rustls::crypto::ring::default_provider())
@@ -224,12 +224,12 @@ fn provider() -> Arc<CryptoProvider> {
 
 /// The API's own certificate and key.
 #[derive(Clone)]
-struct Own {
+struct ServerIdentity {
     shown: Arc<SingleCertAndKey>,
     certificate: OwnCertificate,
 }
 
-impl Own {
+impl ServerIdentity {
     fn read(files: &TlsSection) -> Result<Self, String> {
         let chain = pem::certificates(&files.api_certificate).map_err(|fault| fault.to_string())?;
         let key = pem::private_key(&files.api_private_key).map_err(|fault| fault.to_string())?;
@@ -247,19 +247,19 @@ impl Own {
 
 /// The client CAs and their revocation lists.
 #[derive(Clone)]
-struct Clients {
+struct ClientTrust {
     authorities: Vec<CertificateDer<'static>>,
     lists: RevocationLists,
 }
 
-impl Clients {
+impl ClientTrust {
     fn read(files: &TlsSection) -> Result<Self, String> {
         let authorities = read_authorities(files)?;
         let lists = read_lists(files, &authorities)?;
         Ok(Self { authorities, lists })
     }
 
-    fn say_remarks(&self) {
+    fn log_warnings(&self) {
         for remark in &self.lists.remarks {
             tracing::warn!(target: LOG_TARGET, "{remark}");
         }

@@ -21,18 +21,18 @@ use std::{
 
 /// The wakers of one connection.
 pub(super) struct Wakes {
-    woken: Arc<Woken>,
+    woken: Arc<WakeFlags>,
     of_connection: Waker,
     of_request: Waker,
     of_others: Waker,
 }
 
 /// The maximum number of consecutive polls before the task yields.
-const LOOKS: usize = 8;
+const POLLS_MAX: usize = 8;
 
 /// What has been woken since the connection was last polled.
 #[derive(Default)]
-struct Woken {
+struct WakeFlags {
     who: AtomicU8,
     /// Whether a future other than the connection or its handler was woken.
     others: AtomicBool,
@@ -40,21 +40,21 @@ struct Woken {
 }
 
 /// Set while the connection is being polled, so that its task need not be woken.
-const LOOKED_AT: u8 = 1;
+const POLLING: u8 = 1;
 const CONNECTION: u8 = 2;
 const REQUEST: u8 = 4;
 
-struct OfConnection(Arc<Woken>);
-struct OfRequest(Arc<Woken>);
-struct OfOthers(Arc<Woken>);
+struct ConnectionWaker(Arc<WakeFlags>);
+struct RequestWaker(Arc<WakeFlags>);
+struct OtherWaker(Arc<WakeFlags>);
 
 impl Wakes {
     pub(super) fn new() -> Arc<Self> {
-        let woken = Arc::new(Woken::default());
+        let woken = Arc::new(WakeFlags::default());
         Arc::new(Self {
-            of_connection: Arc::new(OfConnection(woken.clone())).into(),
-            of_request: Arc::new(OfRequest(woken.clone())).into(),
-            of_others: Arc::new(OfOthers(woken.clone())).into(),
+            of_connection: Arc::new(ConnectionWaker(woken.clone())).into(),
+            of_request: Arc::new(RequestWaker(woken.clone())).into(),
+            of_others: Arc::new(OtherWaker(woken.clone())).into(),
             woken,
         })
     }
@@ -66,10 +66,10 @@ impl Wakes {
         context: &Context<'_>,
     ) -> Poll<F::Output> {
         self.woken.task.register(context.waker());
-        for _ in 0..LOOKS {
+        for _ in 0..POLLS_MAX {
             // This poll handles all earlier wake-ups. It must be a swap, not a store, to see what the wakers
             // wrote before.
-            self.woken.who.swap(LOOKED_AT, Ordering::SeqCst);
+            self.woken.who.swap(POLLING, Ordering::SeqCst);
             let polled = connection
                 .as_mut()
                 .poll(&mut Context::from_waker(&self.of_connection));
@@ -79,7 +79,7 @@ impl Wakes {
             let rests = self
                 .woken
                 .who
-                .compare_exchange(LOOKED_AT, 0, Ordering::SeqCst, Ordering::SeqCst);
+                .compare_exchange(POLLING, 0, Ordering::SeqCst, Ordering::SeqCst);
             if rests.is_ok() {
                 return Poll::Pending;
             }
@@ -113,15 +113,15 @@ impl Wakes {
     }
 }
 
-impl Woken {
+impl WakeFlags {
     fn wake(&self, who: u8) {
-        if self.who.fetch_or(who, Ordering::SeqCst) & LOOKED_AT == 0 {
+        if self.who.fetch_or(who, Ordering::SeqCst) & POLLING == 0 {
             self.task.wake();
         }
     }
 }
 
-impl Wake for OfConnection {
+impl Wake for ConnectionWaker {
     fn wake(self: Arc<Self>) {
         self.0.wake(CONNECTION);
     }
@@ -131,7 +131,7 @@ impl Wake for OfConnection {
     }
 }
 
-impl Wake for OfRequest {
+impl Wake for RequestWaker {
     fn wake(self: Arc<Self>) {
         self.0.wake(REQUEST);
     }
@@ -141,7 +141,7 @@ impl Wake for OfRequest {
     }
 }
 
-impl Wake for OfOthers {
+impl Wake for OtherWaker {
     fn wake(self: Arc<Self>) {
         self.wake_by_ref();
     }
@@ -194,7 +194,7 @@ mod tests {
         assert_eq!(looks(&wakes, woken_twice), (3, 0));
         // The task yields after the maximum number of polls.
         let woken_always = |_, context: &Context<'_>| context.waker().wake_by_ref();
-        assert_eq!(looks(&wakes, woken_always), (LOOKS, 1));
+        assert_eq!(looks(&wakes, woken_always), (POLLS_MAX, 1));
     }
 
     #[test]

@@ -7,7 +7,7 @@ pub fn is_key(key: &str, name: &str) -> bool {
 }
 
 /// Whether `key` starts with the field `name`, and so may be a misspelling of it.
-pub(crate) fn begins_like(key: &str, name: &str) -> bool {
+pub(crate) fn starts_with_field(key: &str, name: &str) -> bool {
     let mut key = folded(key);
     name.chars().all(|character| key.next() == Some(character))
 }

@@ -1,7 +1,7 @@
 //! Maps each error to its HTTP status and body.
 
 use super::{
-    Denied, NotLetIn, Refusal,
+    AdmissionError, AuthenticationError, ScalewayError,
     forms::{
         denied, expired, internal, invalid, invalid_by, no_such_method, not_found, taken, too_many,
         transient, unknown_caller, unmet,
@@ -25,52 +25,54 @@ pub(super) fn at_entrance(status: StatusCode, message: &str) -> Answer {
 }
 
 /// The response for an error, naming the resource of the request.
-pub(super) fn of(refusal: &Refusal, about: &Subject<'_>) -> Answer {
+pub(super) fn of(refusal: &ScalewayError, about: &Subject<'_>) -> Answer {
     match refusal {
-        Refusal::Argument(argument) => invalid(argument),
-        Refusal::NotLetIn(refusal) => not_let_in(refusal, about),
-        Refusal::OtherProject => {
+        ScalewayError::Argument(argument) => invalid(argument),
+        ScalewayError::NotLetIn(refusal) => admission_error(refusal, about),
+        ScalewayError::OtherProject => {
             let message = "the API key belongs to another project";
             denied(message, "project", about.verb())
         }
-        Refusal::Taken { id, help } => taken(("secret", id), help),
-        Refusal::Expired { since_ms } => expired(about.version(), *since_ms),
-        Refusal::Precondition { precondition, help } => unmet(precondition, help),
-        Refusal::NoSuchPath => {
+        ScalewayError::Taken { id, help } => taken(("secret", id), help),
+        ScalewayError::Expired { since_ms } => expired(about.version(), *since_ms),
+        ScalewayError::Precondition { precondition, help } => unmet(precondition, help),
+        ScalewayError::NoSuchPath => {
             let message = "there is no such path; paths begin with /secret-manager/v1beta1/regions/{region}/";
             not_found(("path", about.path()), message)
         }
-        Refusal::NoSuchMethod { allowed } => no_such_method(allowed),
-        Refusal::Operation(error) => of_operation(error, about),
+        ScalewayError::NoSuchMethod { allowed } => no_such_method(allowed),
+        ScalewayError::Operation(error) => of_operation(error, about),
     }
 }
 
-fn not_let_in(refusal: &NotLetIn, about: &Subject<'_>) -> Answer {
+fn admission_error(refusal: &AdmissionError, about: &Subject<'_>) -> Answer {
     match refusal {
-        NotLetIn::Denied(denied) => {
+        AdmissionError::Denied(denied) => {
             let (method, reason) = match denied {
-                Denied::Missing | Denied::Malformed => ("api_key", "invalid_argument"),
-                Denied::WebToken => ("jwt", "invalid_argument"),
-                Denied::Unknown => ("api_key", "not_found"),
-                Denied::Expired => ("api_key", "expired"),
+                AuthenticationError::Missing | AuthenticationError::Malformed => {
+                    ("api_key", "invalid_argument")
+                }
+                AuthenticationError::WebToken => ("jwt", "invalid_argument"),
+                AuthenticationError::Unknown => ("api_key", "not_found"),
+                AuthenticationError::Expired => ("api_key", "expired"),
             };
             unknown_caller(&format!("authentication is denied: {denied}"), method, reason)
         }
-        NotLetIn::UnknownRegion => {
+        AdmissionError::UnknownRegion => {
             let help = "there is no such region here; unless the configuration names others, these are \
                         fr-par, nl-ams and pl-waw";
             invalid(&Reason::Unknown.of("region", help))
         }
-        NotLetIn::NotAdmitted(lacking @ NotAdmitted::KeyWithoutSecrets) => {
+        AdmissionError::NotAdmitted(lacking @ NotAdmitted::KeyWithoutSecrets) => {
             denied(&lacking.to_string(), about.secret().0, about.verb())
         }
-        NotLetIn::NotAdmitted(
+        AdmissionError::NotAdmitted(
             NotAdmitted::Unidentified | NotAdmitted::UnknownDevice | NotAdmitted::UnknownKey,
-        ) => not_let_in(&NotLetIn::Denied(Denied::Unknown), about),
-        NotLetIn::NotAdmitted(NotAdmitted::Limited(error)) | NotLetIn::Operation(error) => {
+        ) => admission_error(&AdmissionError::Denied(AuthenticationError::Unknown), about),
+        AdmissionError::NotAdmitted(NotAdmitted::Limited(error)) | AdmissionError::Operation(error) => {
             of_operation(error, about)
         }
-        NotLetIn::NotAdmitted(busy @ NotAdmitted::Busy) => {
+        AdmissionError::NotAdmitted(busy @ NotAdmitted::Busy) => {
             transient(("node", ""), &busy.to_string()).retry_after(retry::SOON)
         }
     }
@@ -150,7 +152,7 @@ mod tests {
 
     const SECRET_PATH: &str = "/v1beta1/regions/fr-par/secrets/1-2";
 
-    fn told(refusal: impl Into<Refusal>, path: &str) -> (u16, Value, Option<String>) {
+    fn told(refusal: impl Into<ScalewayError>, path: &str) -> (u16, Value, Option<String>) {
         let about = About {
             action: Some(Action::Configure),
             uri: path.parse().expect("it is a path"),
@@ -169,7 +171,7 @@ mod tests {
         let version = format!("{SECRET_PATH}/versions/3");
         for (refusal, path, status, body) in [
             (
-                Refusal::from(OperationError::NotFound),
+                ScalewayError::from(OperationError::NotFound),
                 SECRET_PATH,
                 404,
                 json!({"message": "resource is not found", "resource": "secret", "resource_id": "1-2", "type": "not_found"}),
@@ -199,7 +201,7 @@ mod tests {
                 json!({"details": [{"action": "write", "resource": "secret"}], "message": "insufficient permissions", "type": "permissions_denied"}),
             ),
             (
-                Refusal::Expired { since_ms: 0 },
+                ScalewayError::Expired { since_ms: 0 },
                 &version,
                 410,
                 json!({"expired_since": "1970-01-01T00:00:00.000000Z", "message": "resource is expired", "resource": "secret_version", "resource_id": "1-2/3", "type": "resource_expired"}),
@@ -212,13 +214,13 @@ mod tests {
     #[test]
     fn who_is_not_known_hears_how_that_was_found() {
         for (denied, method, reason) in [
-            (Denied::Missing, "api_key", "invalid_argument"),
-            (Denied::Malformed, "api_key", "invalid_argument"),
-            (Denied::WebToken, "jwt", "invalid_argument"),
-            (Denied::Unknown, "api_key", "not_found"),
-            (Denied::Expired, "api_key", "expired"),
+            (AuthenticationError::Missing, "api_key", "invalid_argument"),
+            (AuthenticationError::Malformed, "api_key", "invalid_argument"),
+            (AuthenticationError::WebToken, "jwt", "invalid_argument"),
+            (AuthenticationError::Unknown, "api_key", "not_found"),
+            (AuthenticationError::Expired, "api_key", "expired"),
         ] {
-            let (status, body, _) = told(NotLetIn::Denied(denied), SECRET_PATH);
+            let (status, body, _) = told(AdmissionError::Denied(denied), SECRET_PATH);
             assert_eq!((status, &body["type"]), (401, &json!("denied_authentication")));
             assert_eq!(
                 (&body["method"], &body["reason"]),
@@ -234,8 +236,8 @@ mod tests {
             reason: SealedReason::Starting,
         };
         for refusal in [
-            Refusal::NotLetIn(NotLetIn::Operation(sealed.clone())),
-            Refusal::NotLetIn(NotLetIn::NotAdmitted(NotAdmitted::Busy)),
+            ScalewayError::NotLetIn(AdmissionError::Operation(sealed.clone())),
+            ScalewayError::NotLetIn(AdmissionError::NotAdmitted(NotAdmitted::Busy)),
             sealed.into(),
             OperationError::NoMajority.into(),
             OperationError::Changing.into(),
@@ -265,7 +267,7 @@ mod tests {
     fn what_never_came_to_a_route_is_refused_in_the_same_form() {
         for status in [403, 421, 500, 503] {
             let status = StatusCode::from_u16(status).expect("it is one");
-            let answer = Refusal::at_entrance(status, "why");
+            let answer = ScalewayError::at_entrance(status, "why");
             assert_eq!(answer.status(), status);
             let body: Value = serde_json::from_slice(answer.body()).expect("it is JSON");
             assert!(body["message"].is_string() && body["type"].is_string(), "{body}");

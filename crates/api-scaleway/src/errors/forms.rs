@@ -1,6 +1,6 @@
 //! The error bodies that Scaleway's SDKs parse. Each has a `message`, a `type`, and the fields of that type.
 
-use crate::{argument::BadArgument, moment::time};
+use crate::{argument::ArgumentError, moment::time};
 use conclave_api::Answer;
 use hyper::StatusCode;
 use serde_json::{Value, json};
@@ -10,12 +10,12 @@ use std::time::Duration;
 type Resource<'a, I> = (&'a str, I);
 
 /// 400 `invalid_arguments`.
-pub(super) fn invalid(argument: &BadArgument) -> Answer {
+pub(super) fn invalid(argument: &ArgumentError) -> Answer {
     invalid_by(StatusCode::BAD_REQUEST, argument)
 }
 
 /// `invalid_arguments` with a different status.
-pub(super) fn invalid_by(status: StatusCode, argument: &BadArgument) -> Answer {
+pub(super) fn invalid_by(status: StatusCode, argument: &ArgumentError) -> Answer {
     let detail = json!({
         "argument_name": argument.argument,
         "reason": argument.reason.as_str(),

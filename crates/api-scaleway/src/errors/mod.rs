@@ -5,7 +5,7 @@ mod answer;
 mod forms;
 
 use super::{
-    argument::{BadArgument, Reason},
+    argument::{ArgumentError, Reason},
     subject::Subject,
 };
 use axum::response::{IntoResponse, Response};
@@ -21,11 +21,11 @@ use hyper::StatusCode;
 
 /// Why a Scaleway API request failed.
 #[derive(Clone, Debug)]
-pub(super) enum Refusal {
+pub(super) enum ScalewayError {
     /// An argument is invalid.
-    Argument(BadArgument),
+    Argument(ArgumentError),
     /// The caller could not be authenticated or admitted.
-    NotLetIn(NotLetIn),
+    NotLetIn(AdmissionError),
     /// The request names a project other than the key's.
     OtherProject,
     /// A secret with this name already exists.
@@ -49,13 +49,13 @@ pub(super) enum Refusal {
     Operation(OperationError),
 }
 
-impl IntoResponse for Refusal {
+impl IntoResponse for ScalewayError {
     fn into_response(self) -> Response {
         tell_later(self)
     }
 }
 
-impl Refuse for Refusal {
+impl Refuse for ScalewayError {
     const API: Dialect = Dialect::Scaleway;
 
     fn at_entrance(status: StatusCode, message: &str) -> Answer {
@@ -78,10 +78,10 @@ impl Refuse for Refusal {
 
 /// Why a request was rejected before its handler ran.
 #[derive(Debug, Clone, thiserror::Error)]
-pub(super) enum NotLetIn {
+pub(super) enum AdmissionError {
     /// Authentication failed.
     #[error(transparent)]
-    Denied(#[from] Denied),
+    Denied(#[from] AuthenticationError),
     /// The request's path names a region that is not configured.
     #[error("there is no such region here")]
     UnknownRegion,
@@ -95,7 +95,7 @@ pub(super) enum NotLetIn {
 
 /// Why authentication failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub(super) enum Denied {
+pub(super) enum AuthenticationError {
     #[error("no secret key was presented: the header X-Auth-Token is missing or empty")]
     Missing,
     #[error("what was presented is no secret key: one is a UUID")]
@@ -108,25 +108,25 @@ pub(super) enum Denied {
     Expired,
 }
 
-impl From<BadArgument> for Refusal {
-    fn from(argument: BadArgument) -> Self {
+impl From<ArgumentError> for ScalewayError {
+    fn from(argument: ArgumentError) -> Self {
         Self::Argument(argument)
     }
 }
 
-impl From<NotLetIn> for Refusal {
-    fn from(refusal: NotLetIn) -> Self {
+impl From<AdmissionError> for ScalewayError {
+    fn from(refusal: AdmissionError) -> Self {
         Self::NotLetIn(refusal)
     }
 }
 
-impl From<OperationError> for Refusal {
+impl From<OperationError> for ScalewayError {
     fn from(error: OperationError) -> Self {
         Self::Operation(error)
     }
 }
 
-impl From<Unsayable> for Refusal {
+impl From<Unsayable> for ScalewayError {
     fn from(unsayable: Unsayable) -> Self {
         let (argument, help) = match unsayable {
             Unsayable::Path(help) => ("path", help),
@@ -136,7 +136,7 @@ impl From<Unsayable> for Refusal {
     }
 }
 
-impl From<BodyError> for Refusal {
+impl From<BodyError> for ScalewayError {
     fn from(error: BodyError) -> Self {
         let reason = match error {
             BodyError::TooLarge { .. } => Reason::Constraint,
@@ -146,7 +146,7 @@ impl From<BodyError> for Refusal {
     }
 }
 
-impl From<ObjectError> for Refusal {
+impl From<ObjectError> for ScalewayError {
     fn from(error: ObjectError) -> Self {
         let help = format!("the body has to be a JSON object: {error}");
         Self::Argument(Reason::Format.of(BODY, help))

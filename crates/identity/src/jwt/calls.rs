@@ -64,7 +64,7 @@ pub struct Answered {
 }
 
 /// A cache of HTTP clients, one per provider.
-pub struct Calls(BoundedCache<Line, Arc<Provider>>);
+pub struct Calls(BoundedCache<ClientKey, Arc<Provider>>);
 
 impl Default for Calls {
     fn default() -> Self {
@@ -74,7 +74,7 @@ impl Default for Calls {
 
 /// The cache key: requests with the same origin and CA bundle share a client.
 #[derive(Clone, PartialEq, Eq, Hash)]
-struct Line {
+struct ClientKey {
     origin: String,
     authority: Option<Arc<str>>,
 }
@@ -256,14 +256,14 @@ impl Calls {
     }
 
     fn provider(&self, site: &Site) -> Result<Arc<Provider>, ProviderError> {
-        let line = Line {
+        let line = ClientKey {
             origin: site.url.origin().ascii_serialization(),
             authority: site.authority.clone(),
         };
         if let Some(provider) = self.0.get(&line) {
             return Ok(provider);
         }
-        let http = connecting(site).map_err(|reason| site.error(Fault::Unreachable(reason.into())))?;
+        let http = build_client(site).map_err(|reason| site.error(Fault::Unreachable(reason.into())))?;
         let provider = Arc::new(Provider {
             http,
             waiting: Semaphore::new(WAITING_MAX),
@@ -274,7 +274,7 @@ impl Calls {
     }
 }
 
-fn connecting(site: &Site) -> Result<Client, String> {
+fn build_client(site: &Site) -> Result<Client, String> {
     let trust = match &site.authority {
         Some(authority) => trust(authority).map_err(|fault| fault.to_string())?,
         None => ServerTrust::system(),

@@ -220,7 +220,7 @@ impl Client<'_> {
                 return Err(wrong("invalid id_token nonce"));
             }
             let proved = claims.named("auth_time").and_then(serde_json::Value::as_i64);
-            let latest = now_s - i64::from(attempt.max_age_s) - CLOCKS_APART_S;
+            let latest = now_s - i64::from(attempt.max_age_s) - CLOCK_SKEW_S;
             if attempt.max_age_s > 0 && proved.is_none_or(|proved| proved < latest) {
                 return Err(wrong("auth_time is beyond max age"));
             }
@@ -387,10 +387,10 @@ fn encoded(text: &str) -> Zeroizing<String> {
 }
 
 /// The tolerated clock skew in seconds.
-const CLOCKS_APART_S: i64 = 60;
+const CLOCK_SKEW_S: i64 = 60;
 
 /// The OAuth error codes that are passed on to the caller. No other text of the issuer is.
-const REFUSALS: [&str; 11] = [
+const OAUTH_ERROR_CODES: [&str; 11] = [
     "access_denied",
     "authorization_pending",
     "expired_token",
@@ -421,7 +421,9 @@ fn refusal(answer: &Answered) -> Option<&'static str> {
         return None;
     }
     let response: ErrorResponse = serde_json::from_slice(&answer.body).ok()?;
-    REFUSALS.into_iter().find(|known| *known == response.error)
+    OAUTH_ERROR_CODES
+        .into_iter()
+        .find(|known| *known == response.error)
 }
 
 /// Whether an error may be about the client's authentication and not about the grant.

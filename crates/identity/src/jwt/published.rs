@@ -86,25 +86,25 @@ struct Source {
     calls: Arc<Calls>,
     held: RwLock<Option<Arc<Held>>>,
     /// Allows one fetch at a time. Other logins wait for its result.
-    asking: Turn<Asked>,
+    asking: Turn<LastFetch>,
     waiting: Semaphore,
     /// Whether the issuer last accepted the client secret in the form. `None` until it has accepted it.
     secret_in_form: Mutex<Option<bool>>,
 }
 
 #[derive(Default)]
-struct Asked {
+struct LastFetch {
     begun: Option<Instant>,
     failed: Option<(Instant, ProviderError)>,
 }
 
 /// The minimum time between two fetches from one provider.
-const PAUSE: Duration = Duration::from_secs(1);
+const FETCH_INTERVAL_MIN: Duration = Duration::from_secs(1);
 /// Older keys are refreshed in the background by the next login, which still uses them.
-const FRESH: Duration = Duration::from_secs(5 * 60);
+const REFRESH_AFTER: Duration = Duration::from_secs(5 * 60);
 /// Older keys are not used. Otherwise a withdrawn key would stay valid for as long as its provider is
 /// unreachable.
-const VALID: Duration = Duration::from_secs(60 * 60);
+const EXPIRE_AFTER: Duration = Duration::from_secs(60 * 60);
 /// The maximum number of logins that wait for one provider's keys.
 const WAITING_MAX: usize = 64;
 /// An estimate for one provider's parsed keys, and the limit for all of them.
@@ -152,14 +152,14 @@ impl Providers {
         deadline: Instant,
     ) -> Result<Claims, VerifyError> {
         let source = self.source(at);
-        let held = source.held_or_read(deadline).await?;
+        let held = source.cached_or_fetch(deadline).await?;
         match jwt.verify(&held.keys, algorithms) {
             // The key may have been published after the last fetch.
             Err(JwtError::UnknownKey) => {
                 let later = source.read_after(Some(held.read), deadline).await?;
                 Ok(jwt.verify(&later.keys, algorithms)?)
             }
-            Err(JwtError::Signature) if !source.was_just_asked() => {
+            Err(JwtError::Signature) if !source.was_just_fetched() => {
                 let later = source.read_after(Some(held.read), deadline).await;
                 Ok(jwt.verify(&later.map_err(|_| JwtError::Signature)?.keys, algorithms)?)
             }
@@ -213,14 +213,14 @@ impl Providers {
 
     /// An issuer's endpoints.
     pub async fn endpoints(&self, at: &Published, deadline: Instant) -> Result<Endpoints, ProviderError> {
-        let held = self.source(at).held_or_read(deadline).await?;
+        let held = self.source(at).cached_or_fetch(deadline).await?;
         let endpoints = held.endpoints.clone();
         endpoints.ok_or_else(|| at.site().unusable("it is no issuer of OpenID Connect"))
     }
 
     /// Checks that a provider is reachable and publishes a valid key set.
     pub async fn check(&self, at: &Published, deadline: Instant) -> Result<(), ProviderError> {
-        self.source(at).held_or_read(deadline).await.map(drop)
+        self.source(at).cached_or_fetch(deadline).await.map(drop)
     }
 
     /// How the issuer last accepted the client secret: in the form, or by basic authentication.
@@ -258,7 +258,7 @@ impl Providers {
 }
 
 impl Source {
-    async fn held_or_read(self: &Arc<Self>, deadline: Instant) -> Result<Arc<Held>, ProviderError> {
+    async fn cached_or_fetch(self: &Arc<Self>, deadline: Instant) -> Result<Arc<Held>, ProviderError> {
         match self.valid_keys() {
             Some(held) => Ok(held),
             None => self.read_after(None, deadline).await,
@@ -266,7 +266,7 @@ impl Source {
     }
 
     /// Whether a request is in flight or began within [`REPLACED_KEY_INTERVAL`].
-    fn was_just_asked(&self) -> bool {
+    fn was_just_fetched(&self) -> bool {
         let Ok(asked) = self.asking.try_lock() else {
             return true;
         };
@@ -277,8 +277,8 @@ impl Source {
 
     /// The cached keys unless they have expired. Starts a background refresh if they are due for one.
     fn valid_keys(self: &Arc<Self>) -> Option<Arc<Held>> {
-        let held = self.held().filter(|held| held.read.elapsed() < VALID)?;
-        if held.read.elapsed() >= FRESH && self.asking.try_lock().is_ok() {
+        let held = self.held().filter(|held| held.read.elapsed() < EXPIRE_AFTER)?;
+        if held.read.elapsed() >= REFRESH_AFTER && self.asking.try_lock().is_ok() {
             let (source, read) = (self.clone(), held.read);
             let refresh = async move {
                 source
@@ -303,22 +303,22 @@ impl Source {
         let mut asked = asking.map_err(|_| site.error(Fault::Late))?;
         let is_later = |held: &Arc<Held>| match known {
             Some(known) => held.read > known,
-            None => held.read.elapsed() < VALID,
+            None => held.read.elapsed() < EXPIRE_AFTER,
         };
         if let Some(held) = self.held().filter(is_later) {
             return Ok(held);
         }
         // Logins that waited for a failed fetch share its error instead of repeating it.
         if let Some((failed, error)) = &asked.failed
-            && failed.elapsed() < PAUSE
+            && failed.elapsed() < FETCH_INTERVAL_MIN
         {
             return Err(error.clone());
         }
         if let Some(begun) = asked.begun {
-            sleep_until(begun + PAUSE).await;
+            sleep_until(begun + FETCH_INTERVAL_MIN).await;
         }
         let now = Instant::now();
-        *asked = Asked {
+        *asked = LastFetch {
             begun: Some(now),
             failed: None,
         };

@@ -9,7 +9,7 @@
 //! Rules only add permissions, so an invalid one is skipped and the others still apply.
 
 use super::{GrantError, WrittenGrant, without_quoted};
-use crate::go_json::{begins_like, is_key};
+use crate::go_json::{is_key, starts_with_field};
 use serde::{
     Deserialize, Deserializer,
     de::{Error, IgnoredAny, MapAccess, Visitor},
@@ -98,7 +98,7 @@ impl<'de> Deserialize<'de> for Rule {
                         rule.store = map.next_value::<Option<_>>()?.or(rule.store);
                     } else if is_key(&key, "mount") {
                         rule.mount = map.next_value::<Option<_>>()?.or(rule.mount);
-                    } else if let Some(name) = KEYS.iter().find(|name| begins_like(&key, name)) {
+                    } else if let Some(name) = KEYS.iter().find(|name| starts_with_field(&key, name)) {
                         return Err(A::Error::custom(format_args!(
                             "an unknown key that begins with {name}: is it misspelt?"
                         )));

@@ -16,13 +16,13 @@ pub fn misleading_character(name: &str) -> Option<char> {
     let mut words = name.split(|character: char| !character.is_alphanumeric());
     blank
         .or_else(|| needless_format_character(name))
-        .or_else(|| other_unseen_character(name))
-        .or_else(|| words.find_map(stranger_among_latin_letters))
+        .or_else(|| other_invisible_character(name))
+        .or_else(|| words.find_map(foreign_letter_in_latin_word))
 }
 
 /// Finds other invisible characters and unusual white space. A variation selector is legitimate after an
 /// emoji, but not after ASCII.
-fn other_unseen_character(name: &str) -> Option<char> {
+fn other_invisible_character(name: &str) -> Option<char> {
     let ignored = CodePointSetData::new::<DefaultIgnorableCodePoint>();
     let mut before = ' ';
     name.chars().find(|character| {
@@ -32,7 +32,7 @@ fn other_unseen_character(name: &str) -> Option<char> {
     })
 }
 
-fn stranger_among_latin_letters(word: &str) -> Option<char> {
+fn foreign_letter_in_latin_word(word: &str) -> Option<char> {
     let script = |letter: char| CodePointMapData::<Script>::new().get(letter);
     let looks_latin = |letter: &char| {
         matches!(

@@ -148,14 +148,14 @@ impl Object {
 
     /// The value that [`Self::of_value`] shows as this object.
     pub fn into_value(self) -> Plaintext {
-        match self.stands_for() {
+        match self.wrapped_bytes() {
             Some(bytes) => bytes.into(),
             None => self.0.into(),
         }
     }
 
     /// The bytes that this object wraps, if it is a wrapper.
-    fn stands_for(&self) -> Option<Zeroizing<Vec<u8>>> {
+    fn wrapped_bytes(&self) -> Option<Zeroizing<Vec<u8>>> {
         let Node::Object(fields) = self.tree() else {
             return None;
         };
@@ -409,8 +409,8 @@ mod tests {
         fn every_value_comes_back(bytes: Vec<u8>, text: String, object in object_of(json())) {
             for value in [bytes.as_slice(), text.as_bytes(), object.as_bytes()] {
                 let stored = stored(&shown(value));
-                let stands_for = Object::parse(value).ok().and_then(|object| object.stands_for());
-                prop_assert_eq!(&stored, &stands_for.map_or(value.to_vec(), |bytes| bytes.to_vec()));
+                let wrapped_bytes = Object::parse(value).ok().and_then(|object| object.wrapped_bytes());
+                prop_assert_eq!(&stored, &wrapped_bytes.map_or(value.to_vec(), |bytes| bytes.to_vec()));
                 prop_assert_eq!(shown(&stored), shown(value));
             }
         }
