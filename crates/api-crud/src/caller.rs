@@ -1,7 +1,7 @@
 //! Authentication of CRUD API requests. The caller presents a JWT from the identity provider, or a Tailscale
 //! API key. A development cluster that requires no token falls back to the connection's identity.
 
-use super::{errors::CrudError, foreseen::PrefetchedDecision};
+use super::{errors::CrudError, prefetched::PrefetchedDecision};
 use axum::extract::FromRequestParts;
 use conclave_api::{Edge, admission, keyed};
 use conclave_cluster::model::Action;

@@ -22,16 +22,16 @@
 //!
 //! May depend on `conclave-api` and the crates below it, never on another API.
 
+mod authorize;
 mod bulk;
 mod caller;
-mod decide;
 mod development;
 mod errors;
 mod fields;
-mod foreseen;
 mod lists;
+mod location;
 mod metadata;
-mod place;
+mod prefetched;
 mod purpose;
 mod secrets;
 mod transfer;

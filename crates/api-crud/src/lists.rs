@@ -5,7 +5,7 @@ use super::{
     caller::Call,
     errors::CrudError,
     fields::CrudQuery,
-    place::name_in_store,
+    location::name_in_store,
     secrets::ok,
     uri::{Provider, SecretUri},
 };

@@ -2,8 +2,8 @@
 
 use super::{
     HandlerResult,
+    authorize::OWNER,
     caller::Call,
-    decide::OWNER,
     errors::CrudError,
     fields::{CrudBody, CrudQuery},
     purpose::Purpose,

@@ -2,8 +2,8 @@
 
 use super::{
     HandlerResult,
+    authorize::{Authorization, CREATED_AT, CREATED_BY, OWNER},
     caller::Call,
-    decide::{Authorization, CREATED_AT, CREATED_BY, OWNER},
     errors::CrudError,
     fields::{CrudBody, CrudQuery},
     purpose::Purpose,

@@ -32,6 +32,7 @@ mod backup;
 mod call;
 mod certificates;
 mod cluster;
+mod cors;
 mod devices;
 mod errors;
 #[cfg(test)]
@@ -41,7 +42,6 @@ mod import;
 mod join;
 mod keys;
 mod mounts;
-mod pages;
 mod proofs;
 mod seal;
 mod secrets;
@@ -134,11 +134,11 @@ fn post<H: Handler<T, Arc<Edge>>, T: 'static>(handler: H) -> Methods {
 
 /// Like [`get`], but allowed origins may read the response.
 fn get_cross_origin<H: Handler<T, Arc<Edge>>, T: 'static>(handler: H) -> Methods {
-    pages::allow_cross_origin(only("GET", routing::get(handler)))
+    cors::allow_cross_origin(only("GET", routing::get(handler)))
 }
 
 fn taking(allowed: &'static str, methods: Methods) -> Methods {
-    pages::deny_cross_origin(only(allowed, methods))
+    cors::deny_cross_origin(only(allowed, methods))
 }
 
 /// Responds to other methods with 405 and `Allow`. HEAD is rejected unless it is listed, because it would run

@@ -4,11 +4,11 @@
 use super::{
     HandlerResult,
     address::{Revision, VersionParams},
-    answers,
     argument::Reason,
     caller::Call,
     errors::ScalewayError,
     query::ScalewayQuery,
+    responses,
     types::SecretType,
 };
 use base64::{Engine, engine::general_purpose::STANDARD};
@@ -75,7 +75,7 @@ async fn disclose(call: &Call, target: Target<'_>, which: Which) -> HandlerResul
 fn shown(fetched: &Fetched, value: &Plaintext) -> Answer {
     let data = Zeroizing::new(STANDARD.encode(value.as_bytes()));
     let accessed = AccessResponse {
-        secret_id: answers::uuid(fetched.secret.secret),
+        secret_id: responses::uuid(fetched.secret.secret),
         revision: fetched.version.version.get(),
         data: &data,
         data_crc32: fetched.version.metadata.crc32,

@@ -1,7 +1,7 @@
 //! Extractors for the secret ID and revision in a request's path. A secret's UUID is its ID, whichever API
 //! created it.
 
-use super::{argument::Reason, errors::ScalewayError, path_segments::decoded, place::Location, revision};
+use super::{argument::Reason, errors::ScalewayError, location::Location, path_segments::decoded, revision};
 use axum::extract::FromRequestParts;
 use conclave_api::Edge;
 use conclave_cluster::{command::Which, model::SecretId};

@@ -6,8 +6,9 @@
 
 use super::{
     errors::{AdmissionError, AuthenticationError, ScalewayError},
-    known, path_segments,
-    place::{self, Location, ResolvedRegion},
+    key_recheck,
+    location::{self, Location, ResolvedRegion},
+    path_segments,
 };
 use axum::extract::FromRequestParts;
 use conclave_api::{Edge, admission, guesses, keyed};
@@ -71,9 +72,9 @@ impl Call {
         }
         let deadline = edge.deadline();
         let (key, rights) = identify(edge, parts, deadline).await?;
-        known::note(&parts.extensions, edge, &key);
+        key_recheck::note(&parts.extensions, edge, &key);
         let (region, mounted_at) = region(edge, parts)?;
-        let led = place::led(edge, &rights, &mounted_at, deadline).await?;
+        let led = location::led(edge, &rights, &mounted_at, deadline).await?;
         let mut led = led.ok_or(AuthenticationError::Unknown)?;
         let is_included = rights.includes_mount(&mounted_at);
         let identity = Identity {
@@ -94,7 +95,8 @@ impl Call {
         let may_make = is_included && rights.permission >= Permission::Write && creates_a_secret(parts);
         if let Some(namespace) = led.free.take().filter(|_| may_make) {
             let maker = led.bind(edge, caller.clone());
-            let made = place::create_mount(edge, &maker, &rights, &mounted_at, &namespace, deadline).await?;
+            let made =
+                location::create_mount(edge, &maker, &rights, &mounted_at, &namespace, deadline).await?;
             led = made.ok_or(AuthenticationError::Unknown)?;
             caller.grants = rights.grants(&led.store).into();
         }
@@ -120,7 +122,7 @@ impl Call {
             only_mounts: None,
         };
         let deadline = edge.deadline();
-        let led = place::led(edge, &rights, &mounted_at, deadline).await?;
+        let led = location::led(edge, &rights, &mounted_at, deadline).await?;
         let led = led.ok_or(AuthenticationError::Unknown)?;
         Ok(Self::at(edge, project, region, led, caller))
     }

@@ -2,7 +2,7 @@
 
 use super::{
     argument::{ArgumentError, Reason},
-    moment::TimeText,
+    time_text::TimeText,
 };
 use conclave_cluster::model::{EndAction, SecretSettings};
 use conclave_service::operations::{VersionConfiguration, VersionFacts};

@@ -32,25 +32,25 @@
 
 mod access;
 mod address;
-mod answers;
 mod argument;
 mod body;
 mod caller;
 mod ephemeral;
 mod errors;
-mod known;
+mod key_recheck;
 mod lists;
+mod location;
 mod metadata;
-mod moment;
 mod path_segments;
 mod payload;
 mod pem;
-mod place;
 mod query;
+mod responses;
 mod revision;
-mod said;
+mod secret_fields;
 mod secrets;
 mod subject;
+mod time_text;
 mod types;
 mod versions;
 
@@ -117,7 +117,10 @@ pub fn router() -> Router<Arc<Edge>> {
         .get("/tags", List, lists::tags)
         .get("/secret-types", List, lists::types);
     Router::new()
-        .nest(PREFIX, secrets.answering_all().layer(from_fn(known::recheck_key)))
+        .nest(
+            PREFIX,
+            secrets.answering_all().layer(from_fn(key_recheck::recheck_key)),
+        )
         .route("/secret-manager/", routes::nothing::<ScalewayError>())
         .route("/metadata", routes::open::<ScalewayError, _, _>(metadata::show))
 }

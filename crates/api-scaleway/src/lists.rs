@@ -2,14 +2,14 @@
 
 use super::{
     HandlerResult,
-    answers::{self, Secret, SecretSummary, uuid},
     argument::{ArgumentError, Reason},
     caller::Call,
     ephemeral::EphemeralPolicy,
     errors::ScalewayError,
-    moment::time,
-    place::Location,
+    location::Location,
     query::{Page, ScalewayQuery},
+    responses::{self, Secret, SecretSummary, uuid},
+    time_text::time,
     types::SecretType,
 };
 use conclave_service::{
@@ -38,7 +38,7 @@ pub(super) async fn secrets(call: Call, query: ScalewayQuery) -> HandlerResult {
         count_left_out(place, &selected);
     }
     let secrets = selected.secrets.iter().map(SecretSummary::from);
-    Ok(answers::one(&Secrets {
+    Ok(responses::one(&Secrets {
         secrets: secrets.filter_map(|known| Secret::new(place, known)).collect(),
         total_count: selected.total,
     }))
@@ -58,7 +58,7 @@ pub(super) async fn browse(call: Call, query: ScalewayQuery) -> HandlerResult {
     count_left_out(place, &level.selected);
     let folders = level.folders.iter().map(|name| Item::of_folder(name));
     let secrets = level.selected.secrets.iter().filter_map(Item::of_secret);
-    Ok(answers::one(&Items {
+    Ok(responses::one(&Items {
         items: folders.chain(secrets).collect(),
         current_path,
         total_count: level.selected.total,
@@ -70,7 +70,7 @@ pub(super) async fn tags(call: Call, query: ScalewayQuery) -> HandlerResult {
     let page = query.page()?;
     let (operations, deadline) = (&call.edge.operations, call.edge.deadline());
     let tags = operations.tags(&call.caller, &call.place.store, deadline).await?;
-    Ok(answers::one(&Tags {
+    Ok(responses::one(&Tags {
         tags: part_of(&tags, page),
         total_count: tags.len(),
     }))
@@ -80,7 +80,7 @@ pub(super) async fn types(call: Call, query: ScalewayQuery) -> HandlerResult {
     check_project(&call.place, &query)?;
     call.check_key().await?;
     let types = SecretType::ALL.map(SecretType::as_str);
-    Ok(answers::one(&Types {
+    Ok(responses::one(&Types {
         types: part_of(&types, query.page()?),
         total_count: types.len(),
     }))

@@ -3,13 +3,13 @@
 use super::{
     HandlerResult,
     address::SecretParam,
-    answers::{self, Secret},
     argument::Reason,
     body::ScalewayBody,
     caller::Call,
     ephemeral::RESTORABLE_MS,
     errors::ScalewayError,
-    said::{NewSecret, SecretFields},
+    responses::{self, Secret},
+    secret_fields::{NewSecret, SecretFields},
 };
 use conclave_service::operations::{Change, Configuration, Configure, OperationError, SecretFacts, Seen};
 use conclave_types::name::{Folder, FullName};
@@ -54,7 +54,7 @@ pub(super) async fn delete(call: Call, secret: SecretParam) -> HandlerResult {
         .await
     {
         // A repeated deletion succeeds, so that a client can retry after a lost response.
-        Ok(()) | Err(OperationError::Deleted) => Ok(answers::done()),
+        Ok(()) | Err(OperationError::Deleted) => Ok(responses::done()),
         Err(error) => Err(error.into()),
     }
 }
@@ -94,7 +94,7 @@ pub(super) async fn add_owner(call: Call, secret: SecretParam, fields: ScalewayB
         Ok(wanted)
     };
     configured(&call, secret, &add).await?;
-    Ok(answers::done())
+    Ok(responses::done())
 }
 
 const OWNERS_MAX: usize = 16;
@@ -151,7 +151,7 @@ async fn look(call: &Call, secret: SecretParam) -> Result<Seen, OperationError> 
 fn shown(call: &Call, seen: &Seen) -> HandlerResult {
     // A secret whose name this API cannot express does not exist for its clients.
     let secret = Secret::new(&call.place, seen.into()).ok_or(OperationError::NotFound)?;
-    Ok(answers::one(&secret))
+    Ok(responses::one(&secret))
 }
 
 const TAKE_ANOTHER: &str = "choose another name or path, or add a version to that secret";
@@ -162,7 +162,7 @@ async fn taken(call: &Call, name: &FullName, instead: &str) -> ScalewayError {
     let seen = operations.look(&call.caller, name, deadline).await;
     let id = seen.map_or_else(
         |_| String::new(),
-        |seen| answers::uuid(seen.secret.secret).to_string(),
+        |seen| responses::uuid(seen.secret.secret).to_string(),
     );
     let folder = Folder::of(&name.name).map_or_else(String::new, |(folder, _)| folder.to_string());
     let help = format!("the folder {folder} has a secret of this name: {instead}");

@@ -3,7 +3,6 @@
 use super::{
     HandlerResult,
     address::{SecretParam, VersionParams},
-    answers::{self, Version},
     argument::{ArgumentError, Reason},
     body::ScalewayBody,
     caller::Call,
@@ -11,6 +10,7 @@ use super::{
     errors::ScalewayError,
     payload,
     query::ScalewayQuery,
+    responses::{self, Version},
     types::SecretType,
 };
 use conclave_cluster::{
@@ -48,7 +48,7 @@ pub(super) async fn list(call: Call, secret: SecretParam, query: ScalewayQuery) 
     let versions: Vec<Version<'_>> = versions.filter(is_wanted).collect();
     let from = page.skip.min(versions.len());
     let to = page.skip.saturating_add(page.limit).min(versions.len());
-    Ok(answers::one(&VersionList {
+    Ok(responses::one(&VersionList {
         versions: &versions[from..to],
         total_count: versions.len(),
     }))
@@ -79,7 +79,7 @@ pub(super) async fn create(call: Call, secret: SecretParam, fields: ScalewayBody
         error => ScalewayError::from(error),
     })?;
     let version = Version::new(&call.place, &written.secret, &written.version, true);
-    Ok(answers::one(&version))
+    Ok(responses::one(&version))
 }
 
 pub(super) async fn show(call: Call, version: VersionParams) -> HandlerResult {
@@ -118,7 +118,7 @@ pub(super) async fn change(call: Call, version: VersionParams, fields: ScalewayB
 pub(super) async fn delete(call: Call, version: VersionParams) -> HandlerResult {
     let recoverable_ms = Some(RESTORABLE_MS);
     switched(&call, version, VersionChange::Delete { recoverable_ms }).await?;
-    Ok(answers::done())
+    Ok(responses::done())
 }
 
 /// A version keeps limits that are still running. Otherwise it gets those of the secret's current policy.
@@ -152,7 +152,7 @@ async fn changed(call: &Call, version: VersionParams, change: Change<'_>) -> Han
 
 fn shown(call: &Call, seen: &Seen, which: Which) -> HandlerResult {
     let version = pick(seen, which).ok_or(OperationError::VersionNotFound)?;
-    Ok(answers::one(&of(call, seen, version)))
+    Ok(responses::one(&of(call, seen, version)))
 }
 
 fn of<'a>(call: &Call, seen: &Seen, version: &'a VersionFacts) -> Version<'a> {

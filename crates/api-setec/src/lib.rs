@@ -12,13 +12,13 @@
 //!
 //! May depend on `conclave-api` and the crates below it, never on another API.
 
-mod answers;
 mod call;
 mod errors;
 #[cfg(test)]
 mod fuzz;
 mod methods;
 mod requests;
+mod responses;
 
 use conclave_api::{Answer, entering::Routes};
 use conclave_cluster::model::Action;

@@ -1,6 +1,6 @@
 //! The handlers of setec's eight methods.
 
-use super::{answers, call::Call, errors::SetecError};
+use super::{call::Call, errors::SetecError, responses};
 use conclave_api::Answer;
 use conclave_cluster::command::Which;
 use conclave_service::operations::Polled;
@@ -13,7 +13,7 @@ pub(super) async fn list(call: Call) -> HandlerResult {
     call.listing()?;
     let (store, deadline) = (StorePath::setec(), call.edge.deadline());
     let infos = call.edge.operations.list(&call.caller, &store, deadline).await?;
-    Ok(answers::list(&infos))
+    Ok(responses::list(&infos))
 }
 
 pub(super) async fn get(call: Call) -> HandlerResult {
@@ -24,12 +24,12 @@ pub(super) async fn get(call: Call) -> HandlerResult {
         Some(have) if request.update_if_changed() => {
             match operations.poll(&call.caller, &name, have, deadline).await? {
                 Polled::NotModified => Answer::empty(StatusCode::NOT_MODIFIED),
-                Polled::Changed(value) => answers::value(&value),
+                Polled::Changed(value) => responses::value(&value),
             }
         }
         wanted => {
             let which = wanted.map_or(Which::Active, Which::Number);
-            answers::value(&operations.get(&call.caller, &name, which, deadline).await?)
+            responses::value(&operations.get(&call.caller, &name, which, deadline).await?)
         }
     })
 }
@@ -38,7 +38,7 @@ pub(super) async fn info(call: Call) -> HandlerResult {
     let name = call.request()?.name()?;
     let deadline = call.edge.deadline();
     let info = call.edge.operations.info(&call.caller, &name, deadline).await?;
-    Ok(answers::info(&info))
+    Ok(responses::info(&info))
 }
 
 pub(super) async fn put(call: Call) -> HandlerResult {
@@ -50,7 +50,7 @@ pub(super) async fn put(call: Call) -> HandlerResult {
         .operations
         .put(&call.caller, &name, value, deadline)
         .await?;
-    Ok(answers::version(put.version))
+    Ok(responses::version(put.version))
 }
 
 pub(super) async fn create_version(call: Call) -> HandlerResult {
@@ -61,7 +61,7 @@ pub(super) async fn create_version(call: Call) -> HandlerResult {
         .operations
         .create_version(&call.caller, &name, version, value, deadline)
         .await?;
-    Ok(answers::null())
+    Ok(responses::null())
 }
 
 pub(super) async fn activate(call: Call) -> HandlerResult {
@@ -72,14 +72,14 @@ pub(super) async fn activate(call: Call) -> HandlerResult {
         .operations
         .activate(&call.caller, &name, version, deadline)
         .await?;
-    Ok(answers::null())
+    Ok(responses::null())
 }
 
 pub(super) async fn delete(call: Call) -> HandlerResult {
     let name = call.request()?.name()?;
     let deadline = call.edge.deadline();
     call.edge.operations.delete(&call.caller, &name, deadline).await?;
-    Ok(answers::null())
+    Ok(responses::null())
 }
 
 pub(super) async fn delete_version(call: Call) -> HandlerResult {
@@ -90,5 +90,5 @@ pub(super) async fn delete_version(call: Call) -> HandlerResult {
         .operations
         .delete_version(&call.caller, &name, version, deadline)
         .await?;
-    Ok(answers::null())
+    Ok(responses::null())
 }

@@ -5,7 +5,7 @@ use super::{
     caller::Call,
     errors::TailscaleError,
     fields::{TailscaleBody, query_flag},
-    shown_key::{KeyList, KeyType, shown},
+    key_view::{KeyList, KeyType, shown},
 };
 use conclave_api::{Answer, query::Query};
 use conclave_proto::tailnet_rights::{Access, EnrolsMachines, Scope, TailnetRights};

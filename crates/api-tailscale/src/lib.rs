@@ -18,9 +18,9 @@ mod caller;
 mod devices;
 mod errors;
 mod fields;
+mod key_view;
 mod keys;
 mod oauth;
-mod shown_key;
 
 use axum::Router;
 use conclave_api::{Answer, Edge, routes};

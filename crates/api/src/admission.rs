@@ -1,7 +1,7 @@
 //! Admission of a request: authenticates the caller and takes a concurrency slot within the caller's limits.
 //! It runs before the body is read, because the body may never arrive.
 
-pub use super::identified::{NotAdmitted, admit_anybody, admit_as, admit_on_account, resolve_mounts};
+pub use super::caller_limits::{NotAdmitted, admit_anybody, admit_as, admit_on_account, resolve_mounts};
 
 use super::{Edge, keyed};
 use axum::http::request::Parts;

@@ -6,7 +6,7 @@
 
 use super::{
     Edge,
-    identified::{self, NotAdmitted},
+    caller_limits::{self, NotAdmitted},
 };
 use axum::http::request::Parts;
 use conclave_audit::Subject;
@@ -44,7 +44,7 @@ pub async fn admit(
 ) -> Result<Caller, NotAdmitted> {
     let Some(holder) = find(edge, parts, presented).await? else {
         // Called only to log and count the failure.
-        let _ = identified::admit_as(edge, parts, Err(Unidentified::TokenUnknown), api, action);
+        let _ = caller_limits::admit_as(edge, parts, Err(Unidentified::TokenUnknown), api, action);
         return Err(NotAdmitted::UnknownKey);
     };
     let principal = holder.principal();
@@ -61,10 +61,10 @@ pub async fn admit(
     let named = principal.clone();
     let caller = Caller {
         basis: holder.basis().granting(move || grants.of_tagged(&named, &tags)),
-        ..identified::admit_as(edge, parts, Ok(identity), api, action)?
+        ..caller_limits::admit_as(edge, parts, Ok(identity), api, action)?
     };
     if is_caller {
-        return identified::resolve_mounts(edge, caller).await;
+        return caller_limits::resolve_mounts(edge, caller).await;
     }
     let subject = Subject::Other("an API that a key without the scope secrets does not open");
     let denied = edge

@@ -5,14 +5,14 @@
 
 pub mod admission;
 mod answer;
+mod app_state;
 pub mod base64_value;
 pub mod body;
-mod edge;
+mod caller_limits;
 pub mod entering;
 mod exposition;
 pub mod fields;
 pub mod guesses;
-mod identified;
 pub mod keyed;
 pub mod nested;
 pub mod query;
@@ -21,7 +21,7 @@ pub mod routes;
 pub mod state_time;
 
 pub use answer::Answer;
+pub use app_state::{Edge, NotReloaded};
 pub use body::Body;
-pub use edge::{Edge, NotReloaded};
 pub use exposition::Exposition;
 pub use guesses::Guesses;

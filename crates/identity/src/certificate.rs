@@ -1,6 +1,6 @@
 //! A client certificate as a node sees it: its principal, expiry and fingerprint.
 
-use super::joined::ShownDevice;
+use super::device::ShownDevice;
 use conclave_pki::{CertificateNameError, CertificateSubject, Named};
 use conclave_raft::transport::certificates::Fingerprint;
 use conclave_types::grants::Principal;

@@ -14,17 +14,17 @@
 //! May depend on `conclave-seal`, `conclave-config`, `conclave-proto`, `conclave-outbound`, `conclave-pki`
 //! and the crates below them.
 
-mod basis;
+mod authz_preconditions;
 mod caller;
 mod certificate;
 mod client_verifier;
 mod crud;
 mod decision;
 mod development;
+mod device;
 #[cfg(test)]
 mod fuzz;
 mod handshake;
-mod joined;
 pub mod jwt;
 pub mod policy_point;
 mod proxied;
@@ -33,15 +33,15 @@ mod source;
 mod tailscale;
 mod vouching;
 
-pub use basis::{Basis, By, Judge, Judgement, Unjudged};
+pub use authz_preconditions::{Basis, By, Judge, Judgement, Unjudged};
 pub use caller::{Caller, Dialect};
 pub use certificate::ClientCertificate;
 pub use client_verifier::ClientVerifier;
 pub use crud::{CrudFault, CrudSettings, Provider};
 pub use decision::{Decision, Effect};
 pub use development::Development;
+pub use device::{KnowsDevices, Recognised, ShownDevice};
 pub use handshake::Handshake;
-pub use joined::{KnowsDevices, Recognised, ShownDevice};
 pub use policy_point::{PolicyPoint, Undecided, Verdict};
 pub use revocations::{Revocations, RevokeError, Revoked};
 pub use source::source_of;

@@ -1,7 +1,7 @@
 //! Tracks a connection's in-flight requests and unsent responses, so that the connection can be closed when
 //! it is idle or when the peer stops reading.
 
-use super::arrival::Arrival;
+use super::request_context::Arrival;
 use axum::body::Body;
 use bytes::Bytes;
 use hyper::body::{Frame, SizeHint};

@@ -1,6 +1,6 @@
 //! Fuzz test of the `Host`, `Origin` and cross-site checks.
 
-use super::entrance::Entrance;
+use super::request_guard::Entrance;
 use conclave_fuzz::{explore, header, in_bounded_memory};
 use hyper::{HeaderMap, Uri, header::HeaderValue};
 

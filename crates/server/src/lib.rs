@@ -21,27 +21,27 @@
 
 mod activity;
 mod api_authorities;
-mod arrival;
 mod body_pacer;
 mod connection;
-mod entrance;
 #[cfg(test)]
 mod fuzz;
-mod large_answers;
 mod listener;
 mod listener_limits;
+mod request_context;
+mod request_guard;
 mod requests;
+mod response_budget;
 mod slots;
 mod source_limits;
 mod tls;
 mod wakes;
 
 pub use api_authorities::ApiAuthorities;
-pub use arrival::{Arrival, Asked, BodyError};
-pub use entrance::Entrance;
-pub use large_answers::NoRoom;
 pub use listener::Listener;
 pub use listener_limits::ListenerLimits;
+pub use request_context::{Arrival, Asked, BodyError};
+pub use request_guard::Entrance;
 pub use requests::Outage;
+pub use response_budget::NoRoom;
 pub use slots::Slots;
 pub use tls::{InUse, Tls, check as check_api_certificates};

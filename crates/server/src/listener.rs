@@ -2,8 +2,8 @@
 
 use super::{
     connection,
-    entrance::Entrance,
     listener_limits::ListenerLimits,
+    request_guard::Entrance,
     requests::Requests,
     source_limits::{SourceFull, SourceLimits},
     tls::Tls,

@@ -3,8 +3,8 @@
 
 use super::{
     activity::{InFlightGuard, TrackedBody},
-    arrival::{Arrival, Asked},
-    entrance::Entrance,
+    request_context::{Arrival, Asked},
+    request_guard::Entrance,
     tls::Tls,
 };
 use axum::{Router, body::Body, response::Response, routing::future::RouteFuture};
@@ -207,7 +207,7 @@ fn complete(response: &mut Response, request_id: &str, is_head: bool) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{activity::Activity, arrival::tests::arrival};
+    use crate::{activity::Activity, request_context::tests::arrival};
     use axum::routing::any;
     use futures::{poll, stream};
     use http_body_util::BodyExt;

@@ -7,7 +7,7 @@
 
 use super::{
     body_pacer::BodyPacer,
-    large_answers::{NoRoom, Reservation, ResponseBudget},
+    response_budget::{NoRoom, Reservation, ResponseBudget},
 };
 use conclave_config::LimitsSection;
 use conclave_service::operations::{Caller, Permit};
@@ -94,7 +94,7 @@ mod tests {
     use super::*;
     use crate::{
         activity::{Activity, TrackedBody},
-        arrival::tests::arrival,
+        request_context::tests::arrival,
     };
     use axum::body::Body;
     use conclave_service::operations::{Admission, Dialect, OperationLimits};

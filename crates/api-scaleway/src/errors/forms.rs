@@ -1,6 +1,6 @@
 //! The error bodies that Scaleway's SDKs parse. Each has a `message`, a `type`, and the fields of that type.
 
-use crate::{argument::ArgumentError, moment::time};
+use crate::{argument::ArgumentError, time_text::time};
 use conclave_api::Answer;
 use hyper::StatusCode;
 use serde_json::{Value, json};

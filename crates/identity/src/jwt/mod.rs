@@ -12,14 +12,14 @@
 //! | `provider_http` | bounded HTTP requests to providers |
 
 mod algorithm;
-mod calls;
 mod claims;
 mod code_flow;
 mod expected;
 #[cfg(test)]
 mod fuzz;
 mod key;
-mod published;
+mod key_cache;
+mod provider_http;
 #[cfg(test)]
 mod signer;
 #[cfg(test)]
@@ -29,12 +29,12 @@ mod tests;
 mod token;
 
 pub use algorithm::{Algorithm, UnknownAlgorithm};
-pub use calls::{Answered, Calls, ProviderError, Site, SiteError};
 pub use claims::{Claims, Comparison, each};
 pub use code_flow::{Attempt, Client, DeviceLogin, FlowError, Tokens};
 pub use conclave_outbound::is_loopback as is_of_this_machine;
 pub use conclave_types::name::matches_glob;
 pub use expected::{ClaimsError, Expected, Leeways};
 pub use key::{KeyError, PublicKey};
-pub use published::{Endpoints, Keys, Providers, Published, VerifyError};
+pub use key_cache::{Endpoints, Keys, Providers, Published, VerifyError};
+pub use provider_http::{Answered, Calls, ProviderError, Site, SiteError};
 pub use token::{Jwt, JwtError};

@@ -5,7 +5,7 @@ use super::{
     body::ScalewayBody,
     ephemeral::EphemeralPolicy,
     errors::ScalewayError,
-    place::Location,
+    location::Location,
     types::SecretType,
 };
 use conclave_service::operations::{Configuration, OperationError, SecretFacts};

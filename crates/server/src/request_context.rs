@@ -5,8 +5,8 @@
 //! to the limits and leaves no unzeroized copy, and an unread body can be drained after the handler returns.
 
 use super::{
-    entrance::{GuardResults, Refused},
-    large_answers::NoRoom,
+    request_guard::{GuardResults, Refused},
+    response_budget::NoRoom,
     slots::Slot,
 };
 use axum::{body::Body, http::Extensions};

@@ -4,7 +4,7 @@
 //! A JWT whose key is cached is verified without waiting. An unresponsive provider delays only the logins
 //! with an unknown key, and they all share one request.
 
-use super::{Algorithm, Calls, Claims, Jwt, JwtError, ProviderError, PublicKey, Site, calls::Fault};
+use super::{Algorithm, Calls, Claims, Jwt, JwtError, ProviderError, PublicKey, Site, provider_http::Fault};
 use conclave_types::cache::BoundedCache;
 use futures::{StreamExt, stream::FuturesUnordered};
 use serde::Deserialize;

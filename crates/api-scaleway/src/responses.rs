@@ -3,8 +3,8 @@
 
 use super::{
     ephemeral::{EphemeralPolicy, EphemeralProperties},
-    moment::time,
-    place::Location,
+    location::Location,
+    time_text::time,
     types::SecretType,
 };
 use conclave_api::Answer;

@@ -3,7 +3,7 @@
 //! permits or denies.
 
 use super::{
-    caller::Call, errors::CrudError, foreseen::PrefetchedDecision, place::Location, purpose::Purpose,
+    caller::Call, errors::CrudError, location::Location, prefetched::PrefetchedDecision, purpose::Purpose,
     uri::SecretUri,
 };
 use conclave_audit::Subject;
