@@ -308,7 +308,7 @@ mod tests {
     use std::time::Duration;
 
     #[test]
-    fn refusals_have_one_shape() {
+    fn errors_have_one_shape() {
         let sealed = OperationError::Sealed {
             reason: SealedReason::NoKeyConfigured,
         };

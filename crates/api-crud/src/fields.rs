@@ -184,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn versions_are_named() {
+    fn versions_must_be_a_non_empty_list() {
         let versions = |json: &str| fields(&format!(r#"{{"versions":{json}}}"#)).versions();
         assert_eq!(versions("[1,3]").expect("they are named").len(), 2);
         for none in [
@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn uris_are_whole_where_they_have_to_be() {
+    fn whole_secret_uris_reject_fragments_and_versions() {
         let uri = |uri: &str| fields(&format!(r#"{{"uri":"{uri}"}}"#));
         assert!(uri("openbao+kv2://secret/a#b").uri(URI).is_ok());
         assert_eq!(wrong(uri("openbao+kv2://secret/a#b").whole_uri(URI)), Some(URI));
@@ -213,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn a_query_says_each_thing_once() {
+    fn repeated_query_parameters_are_rejected() {
         let read = |query: &str| CrudQuery::of(query).uri_to_read();
         let uri = "uri=openbao%2Bkv2%3A%2F%2Fsecret%2Fa%23b";
         assert_eq!(

@@ -300,7 +300,7 @@ mod tests {
     }
 
     #[test]
-    fn a_uri_is_taken_apart_and_written_again() {
+    fn a_uri_is_parsed_and_formatted() {
         let uri =
             SecretUri::parse("OpenBao KV2://secret/app/api/#token?version=3").expect("it keeps the rules");
         assert_eq!((uri.mount.as_str(), uri.path.as_str()), ("secret", "app/api"));
@@ -336,7 +336,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_has_the_official_parsers_code() {
+    fn errors_have_the_official_parsers_codes() {
         for (text, expected) in [
             ("secret/app", "ILLEGAL_SEGMENT"),
             ("://secret/app", "ILLEGAL_SEGMENT"),
@@ -371,7 +371,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_was_read_is_read_alike_again(text in "(openbao|hashicorp|yaml)(\\+kv2)?://[a-c./*#?%=&-]{0,12}") {
+        fn parsed_uris_round_trip(text in "(openbao|hashicorp|yaml)(\\+kv2)?://[a-c./*#?%=&-]{0,12}") {
             if let Ok(uri) = SecretUri::parse(&text) {
                 prop_assert_eq!(SecretUri::parse(&uri.to_string()), Ok(uri));
             }

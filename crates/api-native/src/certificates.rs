@@ -171,7 +171,7 @@ mod tests {
     use rustls_pki_types::pem::PemObject;
 
     #[test]
-    fn the_first_certificate_of_a_file_is_meant_and_never_an_authority() {
+    fn revocation_takes_the_first_certificate_and_rejects_a_ca() {
         let make = |kind| Authority::generate(kind, "test", Validity::days(2)).unwrap();
         let (clients, nodes) = (make(AuthorityKind::Clients), make(AuthorityKind::Nodes));
         let client = clients

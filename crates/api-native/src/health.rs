@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn at_the_root_whoever_serves_says_200_and_nobody_else() {
+    fn only_ready_nodes_return_200_at_the_root() {
         for (state, status) in [
             (HealthState::Leader, 200),
             (HealthState::Follower, 200),
@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_that_nobody_hears_is_none() {
+    fn a_leader_without_a_quorum_is_unhealthy() {
         let status = ClusterStatus {
             quorum_lost: true,
             ..status(Role::Follower, Some(1))
@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn who_only_waits_for_the_others_is_not_sealed() {
+    fn a_node_that_waits_for_its_peers_is_not_reported_as_sealed() {
         let peers_missing = SealedReason::NoKeyring("no leader was found".into());
         for (reason, expected) in [
             (SealedReason::Starting, HealthState::NoQuorum),

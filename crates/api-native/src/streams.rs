@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_seen_last_outranks_the_query() {
+    fn last_event_id_overrides_the_query() {
         let request = StreamRequest::from_query("after=3").unwrap();
         let mut headers = HeaderMap::new();
         assert_eq!(beginning(&request, &headers).ok(), Some(Beginning::After(3)));

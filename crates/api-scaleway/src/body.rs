@@ -102,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_said_is_nothing() {
+    fn absent_fields_are_none() {
         for body in [
             "",
             " \n",
@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_object_is_refused_without_being_repeated() {
+    fn non_objects_are_rejected_without_being_quoted() {
         for body in [
             "[]",
             "1",

@@ -273,7 +273,7 @@ mod tests {
 
     /// The first two cases are what the Terraform provider sends and what Scaleway returns.
     #[test]
-    fn a_policy_is_answered_as_scaleway_writes_it() {
+    fn a_policy_is_serialized_as_scaleway_does() {
         for (sent, answered) in [
             (
                 r#"{"time_to_live":"1800.000000000s","expires_once_accessed":false,"action":"disable"}"#,
@@ -301,7 +301,7 @@ mod tests {
     }
 
     #[test]
-    fn a_policy_that_says_nothing_is_none() {
+    fn an_empty_policy_is_none() {
         for json in [
             "{}",
             r#"{"time_to_live":null,"expires_once_accessed":null,"action":"unknown_action"}"#,
@@ -347,7 +347,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_missing_or_unknown_is_named() {
+    fn errors_name_the_missing_or_unknown_argument() {
         for (json, argument, reason) in [
             (
                 r#"{"time_to_live":"5s"}"#,
@@ -372,7 +372,7 @@ mod tests {
     }
 
     #[test]
-    fn a_version_ends_when_it_was_told_to() {
+    fn a_version_expires_at_the_given_time() {
         let sent = r#"{"expires_at":"2030-01-31T13:00:00.25+01:00","expires_once_accessed":false,"action":"delete"}"#;
         let read = properties(sent).expect("it is right");
         assert_eq!(serde_json::to_string(&read).unwrap(), sent);
@@ -382,7 +382,7 @@ mod tests {
     }
 
     #[test]
-    fn what_other_apis_set_is_shown() {
+    fn expiry_set_by_other_apis_is_shown() {
         let settings = SecretSettings {
             default_lifetime_ms: Some(60_000),
             default_disclosures: Some(3),

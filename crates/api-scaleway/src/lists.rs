@@ -283,14 +283,14 @@ mod tests {
     }
 
     #[test]
-    fn what_clients_send_where_nothing_is_asked_for_asks_for_nothing() {
+    fn the_sdks_default_parameters_filter_nothing() {
         let all = asked("type=unknown_type&order_by=name_asc&tags=&page_size=0").expect("it is right");
         assert!(all.kind.is_none() && all.tags.is_empty() && !all.part.is_descending);
         assert_eq!((all.part.order, all.part.skip), (OrderBy::Name, 0));
     }
 
     #[test]
-    fn opaque_is_what_is_nothing_else() {
+    fn opaque_matches_every_unknown_kind() {
         let Some(Kind::IsNoneOf(others)) = asked("type=opaque").expect("it is a type").kind else {
             panic!("kinds of other APIs are opaque too");
         };
@@ -300,7 +300,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_is_named() {
+    fn errors_name_the_invalid_parameter() {
         for (query, argument) in [
             ("type=secret", "type"),
             ("order_by=name", "order_by"),
@@ -313,7 +313,7 @@ mod tests {
     }
 
     #[test]
-    fn a_page_behind_the_last_is_empty() {
+    fn a_page_past_the_end_is_empty() {
         let all = ["a", "b", "c"];
         let part = |skip, limit| part_of(&all, Page { skip, limit });
         assert_eq!(part(0, 2), ["a", "b"]);

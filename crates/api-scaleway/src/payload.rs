@@ -69,7 +69,7 @@ mod tests {
     }
 
     #[test]
-    fn a_checksum_is_ieees() {
+    fn the_checksum_is_crc32_ieee() {
         let data = Plaintext::new(b"123456789".to_vec());
         assert_eq!(check_crc32(&data, 0xcbf4_3926), Ok(()));
         // The CRC-32C (Castagnoli) of the same data.

@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_cut_off_or_mixed_up_is_none() {
+    fn truncated_or_mismatched_blocks_are_rejected() {
         let second = format!("{BLOCK}-----BEGIN X-----\nAAEC\n");
         for (text, wrong) in [
             ("", PemError::NoBlock),

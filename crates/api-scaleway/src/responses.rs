@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn what_has_no_path_here_is_not_shown() {
+    fn secrets_without_a_valid_path_are_hidden() {
         for name in ["/c", "a//c", "a/../c", "c/"] {
             assert_eq!(shown(name, &SecretSettings::default(), None), None, "{name}");
         }

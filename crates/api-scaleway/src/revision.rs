@@ -45,7 +45,7 @@ mod tests {
     }
 
     #[test]
-    fn anything_else_is_refused_with_what_would_do() {
+    fn an_invalid_revision_is_rejected_with_the_valid_forms() {
         for (text, reason) in [
             ("0", Reason::Constraint),
             ("-1", Reason::Constraint),

@@ -56,7 +56,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_path_or_a_query_names_it() {
+    fn the_resource_comes_from_the_path_or_the_query() {
         let about = |uri: &str| About {
             action: None,
             uri: uri.parse().expect("it is an address"),

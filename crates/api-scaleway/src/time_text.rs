@@ -86,7 +86,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_comes_back_as_it_was_sent() {
+    fn a_timestamp_keeps_its_original_text() {
         for (sent, answered, time_ms) in [
             ("2023-11-14T22:13:20Z", "2023-11-14T22:13:20Z", 1_700_000_000_000),
             (
@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn what_some_clients_cannot_read_is_none() {
+    fn non_rfc_3339_forms_are_rejected() {
         for text in [
             "",
             "2023-11-14",

@@ -194,7 +194,7 @@ mod tests {
 
     /// The samples in Scaleway's documentation of types, and variants that users write.
     #[test]
-    fn what_scaleways_documents_show_is_taken() {
+    fn scaleways_documented_samples_are_accepted() {
         let database = DATABASE.replace("mysql", "PostgreSQL-15");
         for (secret_type, data) in [
             (Opaque, "\u{0} anything"),
@@ -220,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refusal_says_which_field_is_wrong_and_no_value() {
+    fn an_error_names_the_field_and_not_its_value() {
         let number = DATABASE.replace("\"8080\"", "8080");
         let port = DATABASE.replace("8080", "65536");
         let engine = DATABASE.replace("mysql", "oracle");

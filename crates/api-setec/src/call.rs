@@ -93,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn the_form_is_checked_in_order() {
+    fn method_and_headers_are_checked_in_order() {
         let json = ("Content-Type", "application/json");
         let marker = ("Sec-X-Tailscale-No-Browsers", "setec");
         assert_eq!(status("POST", &[json, marker]), None);

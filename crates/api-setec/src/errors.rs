@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn damage_is_not_described_to_callers() {
+    fn corruption_is_not_described_to_callers() {
         let answer = answer(&OperationError::Damaged("the path".into()));
         assert!(!String::from_utf8_lossy(answer.body()).contains("the path"));
     }

@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_absent_or_null_is_zero() {
+    fn absent_or_null_fields_have_their_zero_value() {
         for body in [
             "{}",
             "null",
@@ -298,7 +298,7 @@ mod tests {
     }
 
     #[test]
-    fn malformed_bodies_are_refused_without_being_repeated() {
+    fn malformed_bodies_are_rejected_without_being_quoted() {
         for body in [
             "",
             "{",
@@ -330,7 +330,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn every_value_comes_back(bytes: Vec<u8>, name in "[^\\p{Cc}]{1,40}", version: u32) {
+        fn every_value_round_trips(bytes: Vec<u8>, name in "[^\\p{Cc}]{1,40}", version: u32) {
             let body = serde_json::json!({"Name": name, "Version": version, "Value": STANDARD.encode(&bytes)});
             let request = parsed(&body.to_string()).unwrap();
             let parsed_name = request.name().unwrap();

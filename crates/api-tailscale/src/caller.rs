@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_is_a_bearers_or_the_users_name() {
+    fn a_key_is_the_bearer_token_or_the_basic_user_name() {
         let found = |credential: &str| presented(&headers(credential)).map(|key| key.to_string());
         let encoded = |text: &str| format!("Basic {}", STANDARD.encode(text));
         assert_eq!(found("Bearer tskey-api-a-b").as_deref(), Some("tskey-api-a-b"));

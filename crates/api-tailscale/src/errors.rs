@@ -263,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn every_refusal_has_a_message() {
+    fn every_error_has_a_message() {
         let status = |refusal: TailscaleError| answer(refusal).0;
         assert_eq!(status(TailscaleError::UnknownCaller), 401);
         assert_eq!(status(TailscaleError::Denied("why".to_owned())), 403);
@@ -283,7 +283,7 @@ mod tests {
     }
 
     #[test]
-    fn oauth_clients_read_its_own_errors() {
+    fn oauth_errors_have_the_rfc_fields() {
         let (code, help) = (OauthError::InvalidClient, "why".to_owned());
         let (status, body, _) = answer(TailscaleError::Oauth { code, help });
         let expected = json!({ "message": "why", "error": "invalid_client", "error_description": "why" });

@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_said_is_no_and_nothing() {
+    fn absent_fields_have_their_defaults() {
         for text in ["{}", r#"{"a":null}"#, r#"{"b":1}"#] {
             let fields = fields(text);
             assert!(!fields.flag("a").expect("no"));
@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_of_another_type_is_refused_with_the_fields_name() {
+    fn a_type_error_names_the_field() {
         let refused = |result: Result<(), TailscaleError>, text: &str| {
             let named = matches!(result, Err(TailscaleError::Field { name: "a", .. }));
             assert!(named, "{text}");

@@ -248,7 +248,7 @@ mod tests {
     }
 
     #[test]
-    fn a_token_has_what_is_asked_for_and_the_client_has() {
+    fn a_token_gets_the_requested_subset_of_the_clients_permissions() {
         for all in ["", "grant_type=client_credentials", "scope=&tags="] {
             assert_eq!(asked(all).expect(all), held());
         }

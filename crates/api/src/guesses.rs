@@ -123,7 +123,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn whoever_guesses_is_told_when_to_come_back_and_others_are_unhurt() {
+    fn a_guessing_source_gets_retry_after_and_others_are_unaffected() {
         let (guesses, began) = (Guesses::new(2), Instant::now());
         let (guesser, other) = ("192.0.2.1".parse().unwrap(), "192.0.2.2".parse().unwrap());
         let mut missed = 0;
@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn no_more_sources_are_remembered_than_there_is_room_for() {
+    fn the_number_of_tracked_sources_is_bounded() {
         let (guesses, began) = (Guesses::new(1), Instant::now());
         for number in 0..u32::try_from(Guesses::SOURCES_MAX).unwrap() + 10 {
             let now = began + Duration::from_micros(number.into());

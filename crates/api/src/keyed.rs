@@ -102,7 +102,7 @@ mod tests {
     use hyper::header::HeaderValue;
 
     #[test]
-    fn a_bearer_presents_a_token() {
+    fn the_bearer_token_is_extracted() {
         let found = |credential: &'static str| {
             let headers = HeaderMap::from_iter([(AUTHORIZATION, HeaderValue::from_static(credential))]);
             bearer(&headers).map(ToOwned::to_owned)

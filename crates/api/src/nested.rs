@@ -70,7 +70,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_query_stays() {
+    fn rewriting_the_method_preserves_the_query() {
         for (asked, arrives) in [
             ("/secret/metadata/a%2Fb", "/secret/metadata/a%2Fb?list=true"),
             ("/x?after=a&limit=1", "/x?list=true&after=a&limit=1"),

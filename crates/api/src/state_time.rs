@@ -17,7 +17,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_second_has_begun_or_not() {
+    fn fractions_of_a_second_are_truncated() {
         assert_eq!(in_seconds(1_639_092_159_999), "2021-12-09T23:22:39Z");
         assert_eq!(timestamp(u64::MAX), Timestamp::MAX);
     }

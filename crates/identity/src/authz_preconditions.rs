@@ -264,7 +264,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_two_judge_both_have_to_allow() {
+    async fn combined_authorizers_must_both_allow() {
         for (first, second) in [(true, true), (true, false), (false, true)] {
             let basis = Basis::new(Arc::new(FixedJudge(first, 1)), vec![living(1)]);
             let basis = basis.and(Arc::new(FixedJudge(second, 2)), vec![living(2), living(1)]);

@@ -105,7 +105,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn two_names_of_the_winning_type_are_refused() {
+    fn two_names_of_the_winning_type_are_rejected() {
         assert_eq!(
             principal(&[], &[dns("a"), dns("b")]),
             Err(CertificateNameError::TwoNames("DNS"))
@@ -117,7 +117,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn control_characters_are_refused() {
+    fn control_characters_are_rejected() {
         for name in ["a\nb", "a\u{0}b", "a\u{85}"] {
             assert_eq!(
                 principal(&[name], &[]),
@@ -138,7 +138,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn a_machine_is_named_alone() {
+    fn a_device_certificate_has_no_other_name() {
         let machine = uri("conclave-device://blue/n3Xk9");
         assert_eq!(
             principal(&[], std::slice::from_ref(&machine)).unwrap(),
@@ -162,7 +162,7 @@ pub(super) mod tests {
         }
 
         #[test]
-        fn damaged_certificates_never_panic(position in 0..300_usize, byte: u8) {
+        fn corrupt_certificates_never_panic(position in 0..300_usize, byte: u8) {
             let mut der = certificate(&["c"], &[uri("u:x")]);
             let position = position % der.len();
             der[position] = byte;

@@ -176,7 +176,7 @@ mod tests {
     use x509_parser::prelude::{FromDer, X509Certificate};
 
     #[test]
-    fn where_no_ca_vouches_for_clients_machines_are_let_through_and_others_are_nobody() {
+    fn without_a_client_ca_devices_pass_and_other_certificates_are_ignored() {
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let certificates = Arc::new(Certificates::default());
         let lists = RevocationLists::default();
@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn the_verifier_wants_chain_and_name() {
+    fn the_verifier_requires_a_valid_chain_and_name() {
         let clients = Authority::generate(AuthorityKind::Clients, "test", Validity::days(1)).unwrap();
         let nodes = Authority::generate(AuthorityKind::Nodes, "test", Validity::days(1)).unwrap();
         let mut roots = RootCertStore::empty();
@@ -235,7 +235,7 @@ mod tests {
 
     /// A CA that was renewed with a new key keeps its name.
     #[test]
-    fn a_list_of_the_old_key_locks_out_nobody_whom_the_new_one_signed() {
+    fn the_old_keys_revocation_list_does_not_affect_the_new_keys_certificates() {
         let folder = tempfile::tempdir().unwrap();
         let path = |name: &str| folder.path().join(name);
         let make = || Authority::generate(AuthorityKind::Clients, "test", Validity::days(2)).unwrap();

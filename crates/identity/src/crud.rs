@@ -230,7 +230,7 @@ mod tests {
     }
 
     #[test]
-    fn only_development_goes_without_tokens() {
+    fn only_development_clusters_work_without_tokens() {
         let plain = |dev| CrudSettings::of(&config(dev, CrudSection::default())).expect("it is right");
         assert!(plain(false).needs_token && plain(false).needs_scope);
         assert!(!plain(true).needs_token && !plain(true).needs_scope);
@@ -244,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn addresses_and_files_are_named_that_cannot_be_used() {
+    fn errors_name_the_invalid_url_or_file() {
         let refused = |crud: CrudSection| CrudSettings::of(&config(true, crud)).err().map(|fault| fault.key);
         let text = |text: &str| Some(text.to_owned());
         let none = CrudSection::default;

@@ -235,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn who_is_known_to_a_role_alone_is_let_through_as_nobody() {
+    fn a_certificate_that_only_a_role_trusts_passes_without_a_principal() {
         let ((clients, client_ca), (others, other_ca)) = (authority(), authority());
         let known = || Some(FixedRoles(Some(Vouchers::new([&other_ca, &client_ca]))));
         let shown = |shown: &CertificateDer<'_>, roles| {
@@ -258,7 +258,7 @@ mod tests {
     }
 
     #[test]
-    fn without_the_key_nobody_logs_in() {
+    fn a_login_requires_proof_of_the_private_key() {
         let (_, certificate) = authority();
         for (configured, is_taken) in [(None, true), (Some(&certificate), false)] {
             let handshake = handshake(configured, None);

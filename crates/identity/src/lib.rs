@@ -402,7 +402,7 @@ pub(crate) mod tests {
     }
 
     #[tokio::test]
-    async fn a_certificate_outranks_everything_and_brings_only_its_own_grants() {
+    async fn a_certificate_takes_precedence_and_has_only_its_own_grants() {
         let table = |text| GrantsTable::from_toml(text).map_err(|fault| fault.to_string());
         let configured = Arc::new(ConfiguredGrants::new(table(
             r#""cn:auditor" = [{ action = ["audit"] }]"#,
@@ -432,7 +432,7 @@ pub(crate) mod tests {
     }
 
     #[tokio::test]
-    async fn a_certificate_that_expired_names_nobody() {
+    async fn an_expired_certificate_does_not_authenticate() {
         let configured = Arc::new(ConfiguredGrants::new(Ok(GrantsTable::default())));
         let identifier = Identifier::new(configured, Arc::default(), None, Development::enabled());
         let mut connection = connection(None);
@@ -444,7 +444,7 @@ pub(crate) mod tests {
     }
 
     #[tokio::test]
-    async fn a_certificate_that_was_revoked_names_nobody() {
+    async fn a_revoked_certificate_does_not_authenticate() {
         let configured = Arc::new(ConfiguredGrants::new(Ok(GrantsTable::default())));
         let certificates = Arc::new(Certificates::default());
         let identifier = Identifier::new(configured, certificates.clone(), None, Development::enabled());
@@ -458,7 +458,7 @@ pub(crate) mod tests {
     }
 
     #[tokio::test]
-    async fn without_a_source_nobody_is_known() {
+    async fn authentication_fails_without_an_identity_source() {
         let configured = Arc::new(ConfiguredGrants::new(Ok(GrantsTable::default())));
         let identifier = Identifier::new(configured, Arc::default(), None, Development::disabled());
         assert!(matches!(
@@ -468,7 +468,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn a_token_is_all_that_counts_where_one_is_wanted() {
+    fn token_authentication_ignores_the_connection() {
         let configured = Arc::new(ConfiguredGrants::new(Ok(GrantsTable::default())));
         let identifier = Identifier::new(configured, Arc::default(), None, Development::enabled());
         let by = |token: Option<&[u8]>| {
@@ -483,7 +483,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn mapped_addresses_are_written_plainly() {
+    fn ipv4_mapped_addresses_are_canonicalized() {
         assert_eq!(connection(None).local.to_string(), "127.0.0.1:8200");
     }
 }

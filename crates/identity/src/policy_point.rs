@@ -280,7 +280,7 @@ mod tests {
     }
 
     #[test]
-    fn it_is_known_by_whose_id_there_is() {
+    fn a_verdict_has_the_decision_points_id_or_a_random_one() {
         let id = |context: Value| {
             let verdict = point(&[]).verdict(&json!({"decision": true, "context": context}));
             verdict.expect("it is a decision").id
@@ -299,7 +299,7 @@ mod tests {
     }
 
     #[test]
-    fn an_obligation_that_nobody_keeps_denies() {
+    fn an_unknown_obligation_denies() {
         let permits = |advisory: &[&str], obligations: Value| {
             let answer = json!({"decision": true, "context": {"obligations": obligations}});
             point(advisory)

@@ -69,7 +69,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_socket_of_the_daemons_user_that_shares_its_address_with_none() {
+    fn the_socket_must_be_the_daemons_and_the_only_one_at_its_address() {
         let daemons = row(40000, 8200, "01", 7, 11);
         let ours = row(8200, 40000, "01", 1, 12);
         assert!(is_known(&[ours.clone(), daemons.clone()], 7));
@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn the_table_is_that_of_the_kernel() {
+    fn the_kernels_real_table_is_parsed() {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let client = std::net::TcpStream::connect(listener.local_addr().unwrap()).unwrap();
         let (std::net::SocketAddr::V4(local), std::net::SocketAddr::V4(remote)) =

@@ -412,7 +412,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_could_not_be_read_is_read_later() {
+    fn a_failed_load_is_retried() {
         let fails = || io::Error::other("the disk");
         let changed = || PendingChanges {
             secrets: vec![SecretId([1; 16])],

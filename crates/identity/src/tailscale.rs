@@ -371,7 +371,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_tagged_node_is_its_tags_and_the_older_spelling_counts_alone() {
+    async fn a_tagged_node_is_named_by_its_tags_and_the_older_capability_is_a_fallback() {
         for without_rules in [None, Some(Value::Null), Some(json!([]))] {
             let mut who = alice();
             who["Node"]["Tags"] = json!(["tag:web", "tag:prod"]);
@@ -387,7 +387,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn connections_from_elsewhere_are_never_asked_about() {
+    async fn connections_from_other_networks_cause_no_whois() {
         let daemon = FakeDaemon::start(running(), Some(alice()));
         let elsewhere = "192.0.2.1:8200".parse().unwrap();
         let refused = daemon.client().identify(elsewhere, remote()).await;
@@ -397,7 +397,7 @@ mod tests {
 
     /// This process plays the forwarding daemon, and so owns both ends of the loopback connection.
     #[tokio::test]
-    async fn without_a_network_device_callers_are_known_by_the_daemons_own_ports() {
+    async fn userspace_networking_identifies_callers_by_the_daemons_own_ports() {
         let status = json!({"BackendState": "Running", "TUN": false, "TailscaleIPs": ["100.64.0.1"]});
         let daemon = FakeDaemon::start(status, Some(alice()));
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -424,7 +424,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_daemon_that_is_gone_stopped_or_ignorant_refuses() {
+    async fn authentication_fails_if_the_daemon_is_down_or_does_not_know_the_caller() {
         let nowhere = Tailscale::new("/nonexistent/sock".into());
         assert!(matches!(
             nowhere.identify(local(), remote()).await,
@@ -443,7 +443,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn unusable_answers_refuse() {
+    async fn invalid_daemon_responses_fail_authentication() {
         let mut nobody = alice();
         nobody["UserProfile"] = Value::Null;
         let mut control = alice();
@@ -456,7 +456,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn one_rule_that_cannot_be_used_takes_no_rights_away() {
+    async fn one_invalid_rule_does_not_affect_the_others() {
         let mut who = alice();
         let rules = who["CapMap"][CAPABILITY].as_array_mut().unwrap();
         rules.insert(0, json!("get"));
@@ -468,7 +468,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn one_question_serves_a_connection_and_mapped_addresses_are_written_plainly() {
+    async fn one_whois_with_canonical_addresses_serves_a_connection() {
         let daemon = FakeDaemon::start(running(), Some(alice()));
         let configured = Arc::new(ConfiguredGrants::new(Ok(GrantsTable::default())));
         let identifier = Identifier::new(
@@ -507,7 +507,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_daemon_that_hangs_is_not_waited_for_by_one_caller_after_the_other() {
+    async fn callers_share_the_failure_of_a_hung_daemon() {
         let folder = tempfile::tempdir().unwrap();
         let listener = UnixListener::bind(folder.path().join("sock")).unwrap();
         let asked = Arc::new(std::sync::atomic::AtomicUsize::new(0));

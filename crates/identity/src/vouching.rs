@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn an_authority_speaks_for_those_it_signed_also_through_others() {
+    fn a_ca_is_trusted_directly_and_through_intermediates() {
         let (ours, namesake) = (issuer("ours", authority), issuer("ours", authority));
         let client = issued(&ours, |_| {});
         assert!(speak(&[ours.der()], &[&client]));
@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn a_single_certificate_speaks_for_itself_and_makes_nobody_an_authority() {
+    fn a_single_certificate_is_trusted_but_not_as_a_ca() {
         let (single, self_signed) = (issuer("single", |_| {}), issuer("own", authority));
         let below = issued(&single, |_| {});
         assert!(speak(&[single.der()], &[single.der()]));
@@ -237,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_speaks_for_what_is_out_of_date_or_for_servers() {
+    fn expired_and_server_only_certificates_are_rejected() {
         let ours = issuer("ours", authority);
         let bad: [fn(&mut CertificateParams); 3] = [
             |params| params.not_after = date_time_ymd(2020, 1, 1),

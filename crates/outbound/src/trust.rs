@@ -328,7 +328,7 @@ mod tests {
     }
 
     #[test]
-    fn a_damaged_ca_certificate_is_rejected() {
+    fn a_corrupt_ca_certificate_is_rejected() {
         let certificates = vec![self_signed_ca(|_| {}).der().clone(), vec![1, 2, 3].into()];
         let fault = ServerTrust::only(certificates).unwrap_err();
         assert!(fault.reason.contains("certificate 2"), "{fault}");

@@ -339,7 +339,7 @@ mod tests {
     }
 
     #[test]
-    fn each_certificate_is_good_for_its_use_alone() {
+    fn each_certificate_is_valid_only_for_its_own_use() {
         let nodes = Authority::generate(AuthorityKind::Nodes, "test", Validity::days(10)).unwrap();
         let clients = Authority::generate(AuthorityKind::Clients, "test", Validity::days(10)).unwrap();
         let hosts = ["localhost".to_owned(), "127.0.0.1".to_owned()];
@@ -373,7 +373,7 @@ mod tests {
     }
 
     #[test]
-    fn a_machine_gets_its_id_for_its_only_name_whatever_it_asks_for() {
+    fn a_device_certificate_names_only_its_id_whatever_the_csr_requests() {
         let devices = Authority::generate(AuthorityKind::Devices, "test", Validity::days(10)).unwrap();
         let clients = Authority::generate(AuthorityKind::Clients, "test", Validity::days(10)).unwrap();
         let name = DeviceName::new("test", "n3Xk9").unwrap();
@@ -411,7 +411,7 @@ mod tests {
     }
 
     #[test]
-    fn an_expired_certificate_is_refused() {
+    fn an_expired_certificate_is_rejected() {
         let clients = Authority::generate(AuthorityKind::Clients, "test", Validity::days(10)).unwrap();
         let hour = Duration::from_secs(3600);
         let past = Validity {
@@ -425,7 +425,7 @@ mod tests {
     }
 
     #[test]
-    fn an_authority_is_read_back_and_files_are_never_overwritten() {
+    fn a_ca_is_read_back_and_files_are_never_overwritten() {
         let folder = tempfile::tempdir().unwrap();
         let (certificate, key) = (folder.path().join("ca.pem"), folder.path().join("ca.key"));
         let made = Authority::generate(AuthorityKind::Clients, "test", Validity::days(10)).unwrap();
@@ -447,7 +447,7 @@ mod tests {
     }
 
     #[test]
-    fn names_with_foreign_characters_are_refused() {
+    fn non_ascii_names_are_rejected() {
         assert!(NodeName::new("test", "a/b").is_err());
         assert!(NodeName::new("", "a").is_err());
         assert!(ClientName::parse("cn:").is_none());

@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn a_machine_is_named_in_one_way_alone() {
+    fn a_device_name_has_one_spelling() {
         let name = DeviceName::new("blue", "n3Xk9").unwrap();
         assert_eq!(name.to_string(), "conclave-device://blue/n3Xk9");
         assert_eq!(DeviceName::parse(&name.to_string()), Some(name));

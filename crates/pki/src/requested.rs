@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_key_is_read_whatever_else_is_asked_for() {
+    fn only_the_key_is_taken_from_a_csr() {
         for algorithm in [&PKCS_ED25519, &PKCS_ECDSA_P256_SHA256, &PKCS_ECDSA_P384_SHA384] {
             let key = KeyPair::generate_for(algorithm).unwrap();
             let mut params = CertificateParams::new(["a.example".to_owned()]).unwrap();
@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_pair_that_was_written_is_the_same_again() {
+    fn a_key_pair_round_trips_through_pem() {
         let made = NewKeyPair::generate().unwrap();
         let again = NewKeyPair::from_pem(&made.private_key_pem()).unwrap();
         let key = |pair: &NewKeyPair| RequestedKey::of_request(&pair.request_pem().unwrap()).unwrap();
@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_does_not_have_the_key_is_refused() {
+    fn a_csr_without_proof_of_the_key_is_rejected() {
         let pem = request(&KeyPair::generate().unwrap(), CertificateParams::default());
         let mut der = CertificateSigningRequestDer::from_pem_slice(pem.as_bytes())
             .unwrap()
@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn rsa_is_refused_by_its_name() {
+    fn rsa_is_rejected_as_an_unsupported_algorithm() {
         assert_eq!(RequestedKey::of_request(RSA), Err(RequestError::Algorithm));
     }
 

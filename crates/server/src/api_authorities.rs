@@ -62,7 +62,7 @@ mod tests {
     use std::fs;
 
     #[test]
-    fn clients_are_told_the_whole_bundle_that_the_apis_certificate_is_of_and_no_other() {
+    fn only_the_bundle_that_signed_the_api_certificate_is_returned() {
         let folder = tempfile::tempdir().unwrap();
         let (certificate, node_authority) = (folder.path().join("api.pem"), folder.path().join("ca.pem"));
         let make = |name| Authority::generate(AuthorityKind::Nodes, name, Validity::days(2)).unwrap();

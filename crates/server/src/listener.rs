@@ -321,7 +321,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn certificates_are_asked_for_not_required_and_bad_ones_fail_the_handshake() {
+    async fn certificates_are_optional_and_invalid_ones_fail_the_handshake() {
         let server = Server::start(limits()).await;
         assert_eq!(server.who(None).await.unwrap(), "nobody");
         let client = server.client("email:a@b.example", Validity::days(1));
@@ -405,7 +405,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn headers_beyond_the_limit_are_refused() {
+    async fn oversized_headers_are_rejected() {
         let server = Server::start(limits()).await;
         let mut stream = server.connect(None, b"http/1.1").await.unwrap();
         let request = format!(
@@ -419,7 +419,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn one_source_has_its_share_and_no_more() {
+    async fn connections_are_limited_per_source() {
         let server = Server::start(ListenerLimits {
             connections_per_source: 1,
             ..limits()
@@ -435,7 +435,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_stop_finishes_what_was_accepted() {
+    async fn shutdown_finishes_accepted_requests() {
         let server = Server::start(limits()).await;
         let mut stream = server.connect(None, b"http/1.1").await.unwrap();
         stream
@@ -457,7 +457,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_was_accepted_is_finished_though_its_caller_hangs_up() {
+    async fn an_accepted_request_finishes_after_its_client_disconnects() {
         let server = Server::start(limits()).await;
         let mut stream = server.connect(None, b"http/1.1").await.unwrap();
         stream
@@ -477,7 +477,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_stop_abandons_what_does_not_end() {
+    async fn shutdown_aborts_requests_after_the_grace_period() {
         let quick = Duration::from_millis(50);
         let server = Server::start(ListenerLimits {
             shutdown_grace: quick,
@@ -495,7 +495,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_reload_ends_connections_of_the_old_certificates() {
+    async fn a_reload_closes_connections_of_the_old_certificates() {
         let server = Server::start(limits()).await;
         let client = server.client("cn:a", Validity::days(1));
         let mut stream = server.connect(Some(&client), b"http/1.1").await.unwrap();
@@ -511,7 +511,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn whose_authority_is_withdrawn_during_the_handshake_is_not_served() {
+    async fn a_client_whose_ca_is_withdrawn_during_the_handshake_is_not_served() {
         for protocol in [&b"http/1.1"[..], b"h2"] {
             let server = Server::start(limits()).await;
             let client = server.client("cn:a", Validity::days(1));
@@ -560,7 +560,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_answer_is_held_until_it_was_sent_or_nobody_wants_it() {
+    async fn a_response_is_held_until_it_is_sent_or_cancelled() {
         let server = Server::start(ListenerLimits {
             send_timeout: HOUR,
             ..limits()
@@ -581,7 +581,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn answers_that_nobody_takes_end_their_connection() {
+    async fn unread_responses_close_their_connection() {
         let server = Server::start(ListenerLimits {
             header_timeout: HOUR,
             send_timeout: Duration::from_millis(50),
@@ -611,7 +611,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_closing_connection_ends_though_its_peer_never_confirms() {
+    async fn a_connection_closes_even_if_its_peer_never_acknowledges() {
         let server = Server::start(ListenerLimits {
             header_timeout: HOUR,
             shutdown_grace: Duration::from_millis(50),
@@ -628,7 +628,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_connection_ends_with_its_certificate() {
+    async fn a_connection_closes_when_its_certificate_expires() {
         let server = Server::start(ListenerLimits {
             header_timeout: HOUR,
             shutdown_grace: Duration::from_millis(50),
@@ -663,7 +663,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_revocation_ends_the_connections_of_its_certificate_alone() {
+    async fn a_revocation_closes_only_its_certificates_connections() {
         let server = Server::start(ListenerLimits {
             header_timeout: HOUR,
             ..limits()
@@ -703,7 +703,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn http_2_is_spoken() {
+    async fn http_2_is_supported() {
         let server = Server::start(limits()).await;
         let stream = server.connect(None, b"h2").await.unwrap();
         assert_eq!(stream.get_ref().1.alpn_protocol(), Some(&b"h2"[..]));

@@ -340,7 +340,7 @@ pub(super) mod tests {
     }
 
     #[tokio::test]
-    async fn slow_and_broken_bodies_are_given_up() {
+    async fn slow_and_broken_bodies_fail() {
         let slow = futures::stream::pending::<Result<Frame<Bytes>, std::io::Error>>();
         let read = arrival(Body::new(StreamBody::new(slow))).read_body(8, 20).await;
         assert_eq!(read.map(drop), Err(BodyError::TooSlow { limit_ms: 20 }));

@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn only_known_hosts_come_in() {
+    fn only_known_hosts_are_accepted() {
         for host in [
             "vault.example",
             "Vault.Example.:8200",
@@ -253,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn only_listed_origins_come_in() {
+    fn only_listed_origins_are_accepted() {
         let host = ("host", "vault.example");
         assert_eq!(check(&[host, ("origin", "https://ui.example")]), Ok(()));
         assert_eq!(
@@ -291,7 +291,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn garbage_never_panics_and_never_comes_in(host: Vec<u8>) {
+        fn garbage_never_panics_and_is_never_accepted(host: Vec<u8>) {
             let entrance = Entrance { hosts: vec!["vault.example".into()], origins: Vec::new() };
             let local = "192.0.2.7".parse().unwrap();
             prop_assert!(!entrance.is_served(&host, local, &[]));

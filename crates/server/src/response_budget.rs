@@ -104,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn what_waits_is_bounded_for_the_node_and_for_each_principal() {
+    fn unsent_bytes_are_bounded_per_node_and_per_principal() {
         let answers = ResponseBudget::new(10, 100);
         let (a, b) = (principal("a"), principal("b"));
         let room = |who: &Principal, bytes| answers.room(who, bytes).map(Option::unwrap);
@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn small_answers_need_no_room_and_nothing_is_remembered_of_those_that_are_gone() {
+    fn small_responses_need_no_reservation_and_sent_ones_leave_no_state() {
         let answers = ResponseBudget::new(10, 0);
         assert!(answers.room(&principal("a"), 10).is_ok_and(|room| room.is_none()));
         assert!(answers.room(&principal("a"), 11).is_err());

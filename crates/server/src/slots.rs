@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn who_logs_in_takes_no_slot_from_others_and_not_all_of_those() {
+    fn logins_have_their_own_slots_and_one_address_cannot_take_all() {
         let take = take(&LimitsSection::default());
         let storm = caller("address:192.0.2.1", true);
         let held: Vec<_> = std::iter::from_fn(|| take(&storm)).collect();
@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_answer_keeps_its_slot_and_its_room_until_its_bytes_are_gone() {
+    async fn a_response_holds_its_slot_and_reservation_until_its_bytes_are_dropped() {
         let take = take(&LimitsSection {
             body_bytes: 4,
             large_answer_bytes: 10,

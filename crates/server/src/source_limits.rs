@@ -88,7 +88,7 @@ mod tests {
     use std::time::Duration;
 
     #[test]
-    fn each_source_has_its_own_share_and_gives_it_back() {
+    fn each_source_has_its_own_limit_and_releases_its_permits() {
         let limits = SourceLimits::new(2);
         let address = |text: &str| text.parse::<IpAddr>().unwrap();
         let acquire = |address: IpAddr| limits.acquire(address, Instant::now());
@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn a_source_beyond_its_share_is_reported_once_a_minute() {
+    fn a_source_over_its_limit_is_logged_once_a_minute() {
         let limits = SourceLimits::new(1);
         let (address, begin) = ("192.0.2.1".parse().unwrap(), Instant::now());
         let _open = limits.acquire(address, begin).ok().unwrap();

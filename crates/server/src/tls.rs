@@ -397,7 +397,7 @@ mod tests {
     }
 
     #[test]
-    fn what_clients_would_refuse_is_not_taken_up() {
+    fn a_certificate_that_clients_would_reject_is_not_reloaded() {
         let (files, section) = Files::make();
         let tls = Tls::load(&section, Arc::default()).unwrap();
         let expires = tls.in_use().expires;
@@ -433,7 +433,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_keeps_an_authority_from_being_withdrawn() {
+    fn other_reload_errors_do_not_block_withdrawing_a_ca() {
         let (files, mut section) = Files::make();
         section.client_revocations = Some(files.path("revoked.pem"));
         let list = |authority: &CertifiedIssuer<'_, KeyPair>| {
@@ -493,7 +493,7 @@ mod tests {
     }
 
     #[test]
-    fn a_full_chain_is_a_client_authority_without_its_leaf() {
+    fn a_full_chain_is_a_client_ca_without_its_leaf() {
         let (files, section) = Files::make();
         let leaf = files
             .nodes
@@ -506,7 +506,7 @@ mod tests {
     }
 
     #[test]
-    fn a_certificate_that_vouches_for_nobody_is_no_client_authority() {
+    fn a_non_ca_certificate_is_rejected_as_client_ca() {
         let (files, section) = Files::make();
         let tls = Tls::load(&section, Arc::default()).unwrap();
         let node = files
@@ -518,7 +518,7 @@ mod tests {
     }
 
     #[test]
-    fn tls_1_2_is_spoken_unless_it_is_forbidden() {
+    fn tls_1_2_is_accepted_unless_it_is_disabled() {
         let (_files, mut section) = Files::make();
         for requires in [false, true] {
             section.api_requires_tls_1_3 = requires;

@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn who_is_woken_meanwhile_is_looked_at_again_at_once() {
+    fn a_wake_during_a_poll_causes_an_immediate_repoll() {
         let wakes = Wakes::new();
         assert_eq!(looks(&wakes, |_, _| {}), (1, 0));
         let woken_twice = |look, context: &Context<'_>| {
@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn a_request_that_went_on_since_it_was_woken_is_not_looked_at_again() {
+    fn a_request_polled_since_its_wake_is_not_polled_again() {
         let wakes = Wakes::new();
         let mut work = pin!(wakes.request(std::future::pending::<()>()));
         let mut go_on = |_, _: &Context<'_>| {
@@ -216,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn what_else_is_waited_for_is_looked_at_only_when_it_was_woken() {
+    fn other_futures_are_polled_only_when_woken() {
         let (wakes, task) = (Wakes::new(), Arc::new(Counted::default()));
         let (looks, woken) = (Cell::new(0), AtomicWaker::new());
         let mut other = pin!(wakes.other(poll_fn(|context| {
@@ -249,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn the_task_is_woken_while_nobody_looks() {
+    fn a_wake_between_polls_wakes_the_task() {
         let (wakes, task) = (Wakes::new(), Arc::new(Counted::default()));
         for waker in [&wakes.of_connection, &wakes.of_request] {
             let waiting = Waker::from(task.clone());

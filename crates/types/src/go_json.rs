@@ -26,7 +26,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn keys_have_no_case() {
+    fn keys_are_case_insensitive() {
         for key in ["secret", "Secret", "SECRET", "\u{17f}ecret"] {
             assert!(is_key(key, "secret"), "{key}");
         }

@@ -167,7 +167,7 @@ mod tests {
 
     /// Statuses, texts and fields match recorded responses of Scaleway's service, where those exist.
     #[test]
-    fn refusals_have_the_real_services_form() {
+    fn errors_match_scaleways_format() {
         let version = format!("{SECRET_PATH}/versions/3");
         for (refusal, path, status, body) in [
             (
@@ -212,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn who_is_not_known_hears_how_that_was_found() {
+    fn authentication_errors_name_method_and_reason() {
         for (denied, method, reason) in [
             (AuthenticationError::Missing, "api_key", "invalid_argument"),
             (AuthenticationError::Malformed, "api_key", "invalid_argument"),
@@ -231,7 +231,7 @@ mod tests {
 
     /// Clients treat a 401 as final, but retry after these errors.
     #[test]
-    fn what_ends_by_itself_says_when_to_come_again() {
+    fn transient_errors_have_retry_after() {
         let sealed = OperationError::Sealed {
             reason: SealedReason::Starting,
         };
@@ -264,7 +264,7 @@ mod tests {
     }
 
     #[test]
-    fn what_never_came_to_a_route_is_refused_in_the_same_form() {
+    fn server_rejections_use_the_same_format() {
         for status in [403, 421, 500, 503] {
             let status = StatusCode::from_u16(status).expect("it is one");
             let answer = ScalewayError::at_entrance(status, "why");

@@ -93,7 +93,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_private_keys_sign() {
+    fn only_asymmetric_algorithms_are_accepted() {
         for algorithm in Algorithm::ALL {
             assert_eq!(algorithm.name().parse(), Ok(algorithm));
             let written = serde_json::to_string(&algorithm).unwrap();

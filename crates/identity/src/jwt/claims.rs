@@ -112,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn claims_are_found_by_name_or_place() {
+    fn claims_are_found_by_name_or_json_pointer() {
         let claims = claims(json!({
             "sub": "ann", "a": {"b": [1, {"c": true}]}, "/a": "x", "gone": null, "aud": "one",
         }));
@@ -172,7 +172,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_star_is_any_characters(glob in "[ab*]{0,7}", text in "[ab]{0,8}") {
+        fn a_star_matches_any_characters(glob in "[ab*]{0,7}", text in "[ab]{0,8}") {
             let expected = matches_slowly(glob.as_bytes(), text.as_bytes());
             prop_assert_eq!(matches_glob(&glob, &text), expected);
         }

@@ -147,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn who_made_it_out_for_whom_is_compared() {
+    fn issuer_subject_and_audience_are_checked() {
         let audiences = ["a".to_owned(), "b".to_owned()];
         let expected = Expected {
             issuer: "i",

@@ -34,7 +34,7 @@ fn in_deadline() -> Instant {
 }
 
 #[test]
-fn what_others_signed_counts() {
+fn tokens_from_other_implementations_verify() {
     for (key, jwt) in SIGNED_ELSEWHERE {
         let set = format!(r#"{{"keys":[{key}]}}"#);
         let keys = PublicKey::all_from_jwks(set.as_bytes()).unwrap();
@@ -45,7 +45,7 @@ fn what_others_signed_counts() {
 }
 
 #[test]
-fn nothing_counts_but_what_a_known_key_signed() {
+fn only_tokens_signed_by_a_known_key_verify() {
     let claims = json!({"sub": "ann"});
     for signer in [Signer::new("one"), Signer::rsa("one")] {
         let (jwt, key) = (signer.sign(&claims), PublicKey::from_pem(&signer.pem()).unwrap());
@@ -156,7 +156,7 @@ async fn asked(providers: &Providers, keys: &Keys, jwt: &str) -> Result<Claims, 
 }
 
 #[tokio::test]
-async fn published_keys_are_held_and_asked_for_again_at_a_bounded_rate() {
+async fn published_keys_are_cached_and_refreshed_at_a_bounded_rate() {
     let (old, new) = (Signer::new("old"), Signer::new("new"));
     let set = Set::of(&[&old]);
     let provider = set.published().await;
@@ -214,7 +214,7 @@ async fn a_key_that_is_replaced_under_its_id_is_fetched_at_a_bounded_rate() {
 }
 
 #[tokio::test]
-async fn providers_that_misbehave_are_named_and_nothing_of_their_answers_is() {
+async fn errors_name_the_provider_and_never_quote_its_response() {
     let hidden = "what lies at an inner address";
     for (reply, words) in [
         (Reply::of(hidden), "no set of keys"),
@@ -248,7 +248,7 @@ async fn providers_that_misbehave_are_named_and_nothing_of_their_answers_is() {
 }
 
 #[tokio::test]
-async fn a_provider_that_hangs_delays_nobody_else() {
+async fn a_hung_provider_delays_no_other_login() {
     let hanging = StandIn::start(|_: Question| std::future::pending::<Reply>()).await;
     let signer = Signer::new("a");
     let living = Set::of(&[&signer]).published().await;
@@ -272,7 +272,7 @@ async fn a_provider_that_hangs_delays_nobody_else() {
 }
 
 #[tokio::test]
-async fn an_issuer_says_where_its_keys_lie() {
+async fn discovery_finds_an_issuers_keys() {
     let signer = Signer::new("a");
     let set = Set::keys(&[&signer]).to_string();
     let said = Arc::new(Mutex::new(json!({})));
@@ -328,7 +328,7 @@ async fn an_issuer_says_where_its_keys_lie() {
 }
 
 #[test]
-fn sites_are_addresses_that_can_be_asked() {
+fn provider_urls_are_validated() {
     let site = |address: &str| Site::new(address, "");
     assert!(site("https://idp.example/realms/a").unwrap().is_encrypted());
     assert!(!site("http://10.0.0.1:8080").unwrap().is_encrypted());
@@ -346,7 +346,7 @@ fn sites_are_addresses_that_can_be_asked() {
 }
 
 #[tokio::test]
-async fn what_an_issuer_gives_for_a_code_has_to_be_for_us() {
+async fn an_id_token_must_be_issued_for_this_client() {
     let signer = Arc::new(Signer::rsa("one"));
     let (said, keys) = (Arc::new(Mutex::new(json!({}))), Set::keys(&[&signer]));
     let (told, url) = (said.clone(), Arc::new(Mutex::new(String::new())));

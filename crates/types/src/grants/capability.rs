@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn what_setec_takes_is_taken() {
+    fn rules_that_setec_accepts_are_accepted() {
         for rule in [
             r#"{"action": ["get"], "secret": ["dev/*"], "comment": "web team"}"#,
             r#"{"Action": ["get"], "SECRET": ["dev/*"]}"#,
@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn a_rule_that_cannot_be_used_takes_no_others_rights() {
+    fn an_invalid_rule_is_skipped_and_the_others_apply() {
         let good = r#"{"action": ["get"], "secret": ["dev/*"]}"#;
         for bad in [
             r#""marked""#,
@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn a_misspelt_key_widens_no_rights() {
+    fn a_misspelled_key_widens_no_permission() {
         let good = r#"{"action": ["get"], "secret": ["dev/*"]}"#;
         for key in [
             "secrets",
@@ -196,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn rights_over_the_cluster_need_a_rule_that_says_nothing_of_secrets() {
+    fn cluster_permissions_need_a_rule_without_secret_patterns() {
         for (rule, is_given) in [
             (r#"{"action": ["operate"]}"#, true),
             (r#"{"action": ["operate"], "comment": "admins"}"#, true),
@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn more_rules_than_are_kept_leave_the_first_in_force() {
+    fn beyond_the_rule_limit_the_first_rules_apply() {
         let good = r#"{"action": ["get"], "secret": ["dev/*"]}"#;
         let (actions, unusable) = allowed(&vec![good; 1002]);
         assert_eq!((actions, unusable.len()), (vec![Action::Get], 1));

@@ -322,7 +322,7 @@ mod tests {
     }
 
     #[test]
-    fn a_broken_table_keeps_the_old_one_and_is_seen() {
+    fn an_invalid_table_keeps_the_old_one_and_is_reported() {
         let configured = ConfiguredGrants::new(Err("missing".to_owned()));
         assert!(configured.are_missing());
         configured.reload(read(TABLE));
@@ -350,7 +350,7 @@ mod tests {
     }
 
     #[test]
-    fn a_tag_gives_whoever_has_it_what_it_is_granted() {
+    fn a_tags_grants_apply_to_its_holders() {
         let configured = ConfiguredGrants::new(read(
             r#"
             "tag:ci" = [{ action = ["get"], secret = ["ci/*"] }]
@@ -377,7 +377,7 @@ mod tests {
     }
 
     #[test]
-    fn an_error_names_the_line_and_nothing_that_stands_there() {
+    fn an_error_names_the_line_and_does_not_quote_it() {
         for (broken, named) in [
             (
                 "\n\"cn:a\" = [{ action = [\"get\"], secret = [\"marked/*\" }]\n",
@@ -427,7 +427,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_that_is_not_what_it_looks_like_is_told_by_its_line() {
+    fn a_misleading_name_is_reported_by_its_line() {
         let toml = "\"cn:operator\" = []\n\"cn:oper\u{200b}ator\" = []\n\"email:\\u043Ep@x\" = []\n";
         let json = "{\"cn:operator\": [],\n\"cn:oper\u{200b}ator\": []}";
         for (table, text, lines) in [

@@ -69,7 +69,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_is_locked_out_by_accident() {
+    fn an_accidental_lockout_is_rejected() {
         for (after, named) in [
             ("", "any right"),
             ("# a template gave nothing\n", "any right"),
@@ -82,7 +82,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_meant_is_done() {
+    fn an_explicit_removal_is_accepted() {
         for after in [
             "\"cn:operator\" = []\n\"cn:app\" = []",
             "\"cn:operator\" = []\n\"cn:app\" = [{ action = [\"get\"], secret = [\"*\"] }]",
@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn the_only_operators_line_can_be_deleted_and_it_is_said() {
+    fn removing_the_only_operator_is_accepted_with_a_warning() {
         let before = r#"
             "cn:operator" = [{ action = ["operate", "audit"] }]
             "cn:auditor" = [{ action = ["audit"] }]

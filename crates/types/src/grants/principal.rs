@@ -193,7 +193,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn is_written_and_read_alike() {
+    fn a_principal_round_trips() {
         for text in [
             "uri:spiffe://x/y",
             "email:a@b.c",

@@ -356,7 +356,7 @@ mod tests {
     }
 
     #[test]
-    fn every_secret_is_allowed_by_six_rights_on_all_of_them() {
+    fn allows_every_secret_requires_all_six_actions() {
         let six = ["get", "info", "put", "create-version", "activate", "delete"];
         let allows = |value| grants(value).unwrap().allows_every_secret();
         assert!(Grants::all().allows_every_secret());
@@ -376,7 +376,7 @@ mod tests {
     }
 
     #[test]
-    fn every_secret_is_no_right_over_the_cluster() {
+    fn with_every_secret_adds_no_cluster_permission() {
         let own = grants(json!([{"action": ["audit"]}]))
             .unwrap()
             .with_every_secret();
@@ -450,7 +450,7 @@ mod tests {
     }
 
     #[test]
-    fn rights_over_the_cluster_need_a_rule_without_a_narrow_pattern() {
+    fn cluster_permissions_need_a_rule_without_a_narrow_pattern() {
         assert!(
             grants(json!([{"action": ["audit"]}]))
                 .unwrap()
@@ -474,7 +474,7 @@ mod tests {
     }
 
     #[test]
-    fn unknown_actions_are_refused_in_files_and_grant_nothing_in_capabilities() {
+    fn unknown_actions_are_rejected_in_files_and_grant_nothing_in_capabilities() {
         assert_eq!(
             grants(json!([{"action": ["fetch"], "secret": ["*"]}])),
             Err(GrantError::UnknownAction)

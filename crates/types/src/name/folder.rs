@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn names_with_strange_parts_have_no_folder() {
+    fn names_with_invalid_segments_have_no_directory() {
         for whole in ["/a", "a/", "a//b", "a/./b", "..", "a/.."] {
             assert!(Folder::of(&SecretName::new(whole).unwrap()).is_none(), "{whole}");
         }
@@ -172,7 +172,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn both_ways_lead_back(whole in "[a./é]{1,12}") {
+        fn a_split_name_joins_to_the_original(whole in "[a./é]{1,12}") {
             let secret = SecretName::new(whole).unwrap();
             if let Some((folder, name)) = Folder::of(&secret) {
                 prop_assert_eq!(&folder.secret(name).unwrap(), &secret);
@@ -181,7 +181,7 @@ mod tests {
         }
 
         #[test]
-        fn what_can_be_said_is_said_so_again(path in "/?[a./é]{0,9}", name in "[a./é]{0,5}") {
+        fn a_joined_name_splits_to_the_original(path in "/?[a./é]{0,9}", name in "[a./é]{0,5}") {
             if let Ok(folder) = Folder::new(&path) && let Ok(secret) = folder.secret(&name) {
                 prop_assert_eq!(Folder::of(&secret), Some((folder.clone(), name.as_str())));
                 let shown = folder.to_string();

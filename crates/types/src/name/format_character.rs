@@ -38,7 +38,7 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn letters_and_emoji_are_none() {
+    fn letters_and_emoji_are_not_format_characters() {
         assert!(
             "aé ١木\u{301}🔑\u{fe0f}\n"
                 .chars()
@@ -48,7 +48,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn it_is_those_categories(format in "[\\p{Cf}\\p{Zl}\\p{Zp}]", other in "[^\\p{Cf}\\p{Zl}\\p{Zp}]") {
+        fn format_characters_are_the_categories_cf_zl_and_zp(format in "[\\p{Cf}\\p{Zl}\\p{Zp}]", other in "[^\\p{Cf}\\p{Zl}\\p{Zp}]") {
             prop_assert!(format.chars().all(is_format_character));
             prop_assert!(!other.chars().any(is_format_character));
         }

@@ -279,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn new_names_look_like_no_other() {
+    fn new_names_have_no_needless_format_characters() {
         let check = |name: &str| {
             FullName::setec(name)
                 .expect("a name, for what is stored")
@@ -323,7 +323,7 @@ mod tests {
     }
 
     #[test]
-    fn a_store_is_told_unless_it_is_setecs() {
+    fn the_store_field_is_omitted_for_the_default_mount() {
         assert_eq!(StorePath::setec().told(), None);
         for told in ["kv_1a", "team/app~x7/kv_1a", "team/secret"] {
             let store = StorePath::of_told(told).unwrap();

@@ -54,7 +54,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_looks_like_another_name_is_found() {
+    fn look_alike_names_are_detected() {
         for (name, found) in [
             ("oper\u{200b}ator", '\u{200b}'),
             ("oper\u{34f}ator", '\u{34f}'),

@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn a_tag_is_a_name_after_a_word() {
+    fn a_tag_is_a_prefix_and_a_name() {
         let longest = format!("tag:{}", "a".repeat(Tag::NAME_MAX));
         for text in ["tag:ci", "tag:A-1", "tag:c-", &longest] {
             assert_eq!(text.parse::<Tag>().expect(text).as_str(), text);
@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn tags_are_a_set_of_a_few() {
+    fn tags_are_a_bounded_set() {
         assert_eq!(tags(&["tag:b", "tag:a", "tag:b"]), tags(&["tag:a", "tag:b"]));
         assert!(tags(&["tag:a"]).is_within(&tags(&["tag:a", "tag:b"])));
         assert!(!tags(&["tag:c"]).is_within(&tags(&["tag:a", "tag:b"])));
@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_kept_of_them_is_checked_when_it_is_read() {
+    fn deserialized_tags_are_validated() {
         let written = serde_json::to_string(&tags(&["tag:b", "tag:a"])).expect("text has a JSON form");
         assert_eq!(written, r#"["tag:a","tag:b"]"#);
         let read = |text: &str| serde_json::from_str::<Tags>(text);

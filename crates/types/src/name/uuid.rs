@@ -92,14 +92,14 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn a_random_one_says_that_it_is() {
+    fn a_random_uuid_has_version_4() {
         let of = |bytes| Uuid::of_random(bytes).to_string();
         assert_eq!(of([0; 16]), "00000000-0000-4000-8000-000000000000");
         assert_eq!(of([0xff; 16]), "ffffffff-ffff-4fff-bfff-ffffffffffff");
     }
 
     #[test]
-    fn other_texts_are_none() {
+    fn malformed_uuids_are_rejected() {
         let one = "6170692d-7363-616c-6577-61792e636f6d";
         assert_eq!(one.to_uppercase().parse::<Uuid>().unwrap().to_string(), one);
         for text in [
@@ -119,7 +119,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn it_is_written_and_read_alike(bytes: [u8; 16]) {
+        fn a_uuid_round_trips(bytes: [u8; 16]) {
             let id = Uuid::from_bytes(bytes);
             let text = id.to_string();
             prop_assert_eq!(text.len(), Uuid::LENGTH);

@@ -262,7 +262,7 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn a_field_is_put_and_taken() {
+    fn a_field_is_set_and_removed() {
         let object = Object::parse(br#"{"a":1,"b\u0021":[2]}"#).expect("it is one");
         let with = |name: &str, value: &str| object.with(name, value).as_str().to_owned();
         assert_eq!(with("b!", r#"{"c":null}"#), r#"{"a":1,"b\u0021":{"c":null}}"#);
@@ -343,7 +343,7 @@ mod tests {
     }
 
     #[test]
-    fn fields_are_found_by_what_their_keys_mean() {
+    fn fields_are_found_by_their_decoded_keys() {
         let object = Object::parse(br#"{"d\u0061ta":{"x":[1,"}"]},"options":{}}"#).unwrap();
         assert_eq!(object.field("data"), Some(r#"{"x":[1,"}"]}"#));
         assert_eq!(object.object_in("data").unwrap().as_str(), r#"{"x":[1,"}"]}"#);
@@ -399,14 +399,14 @@ mod tests {
     proptest! {
         /// An object that is written reads back exactly.
         #[test]
-        fn every_object_comes_back(object in object_of(json())) {
+        fn every_object_round_trips(object in object_of(json())) {
             prop_assert_eq!(shown(&stored(&object)), object);
         }
 
         /// Writing back what was read changes nothing but white space. The exception is a wrapper object,
         /// which becomes the bytes that it wraps.
         #[test]
-        fn every_value_comes_back(bytes: Vec<u8>, text: String, object in object_of(json())) {
+        fn every_value_round_trips(bytes: Vec<u8>, text: String, object in object_of(json())) {
             for value in [bytes.as_slice(), text.as_bytes(), object.as_bytes()] {
                 let stored = stored(&shown(value));
                 let wrapped_bytes = Object::parse(value).ok().and_then(|object| object.wrapped_bytes());
@@ -417,7 +417,7 @@ mod tests {
 
         /// The parser accepts the same objects as serde_json, except those with duplicate keys.
         #[test]
-        fn it_is_json(text in "[{}\\[\\]\":,a1\\-.eE+u\\\\ntrl 0]{0,24}") {
+        fn the_parser_agrees_with_serde_json(text in "[{}\\[\\]\":,a1\\-.eE+u\\\\ntrl 0]{0,24}") {
             let ours = Object::parse(text.as_bytes());
             match serde_json::from_str::<serde_json::Map<String, serde_json::Value>>(&text) {
                 Ok(_) => prop_assert!(matches!(ours, Ok(_) | Err(ObjectError::DuplicateKey { .. })), "{}", text),

@@ -185,7 +185,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn strings_mean_what_serde_json_says(inner in "([a-z\"é😀]|\\\\[\"\\\\/bfnrtux]|\\\\u[0-9a-fD-]{4}|\\\\ud83d\\\\ude00){0,6}") {
+        fn strings_decode_as_in_serde_json(inner in "([a-z\"é😀]|\\\\[\"\\\\/bfnrtux]|\\\\u[0-9a-fD-]{4}|\\\\ud83d\\\\ude00){0,6}") {
             let string = format!("\"{inner}\"");
             let theirs = serde_json::from_str::<String>(&string).ok();
             let ours = (length(&string) == Some(string.len()) && is_well_formed(&string))
@@ -194,7 +194,7 @@ mod tests {
         }
 
         #[test]
-        fn every_text_comes_back(text: String) {
+        fn every_string_round_trips(text: String) {
             let mut string = Vec::new();
             quote(&text, &mut string);
             prop_assert!(string.len() <= quoted_bytes(&text));
