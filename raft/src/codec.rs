@@ -1,9 +1,9 @@
-//! The one codec: every record on disk and on the wire starts with a format version.
+//! The codec for all records on disk and on the wire.
 //!
-//! A record is `[format: u8][body: bincode 2, standard configuration]`. The format byte names the
-//! encoding of the body, so that bincode can be replaced (see `docs/decisions/dependencies.md`)
-//! while old records stay readable. Decoding never panics, takes memory in proportion to the record rather than
-//! to the lengths that it claims, and refuses trailing bytes: a record is read whole or refused.
+//! A record is `[format: u8][body: bincode 2, standard configuration]`. The format byte names the body's
+//! encoding, so that bincode can be replaced (see `docs/dev/decisions/dependencies.md`) while old records
+//! stay readable. Decoding never panics, allocates in proportion to the record's real size instead of the
+//! lengths that it claims, and rejects trailing bytes.
 
 use bincode::{
     config::{Configuration, Limit, LittleEndian, Varint},
@@ -17,13 +17,13 @@ pub const FORMAT_BINCODE_2: u8 = 1;
 /// Hard limit on one decoded record: 64 MiB. Every caller has a smaller limit of its own.
 pub const RECORD_LIMIT_BYTES: usize = 64 * 1024 * 1024;
 
-/// Up to this length a record is decoded under a limit of its own: bincode takes memory for as many bytes
-/// as a length claims, before it finds them missing.
+/// Records up to this size are decoded with a lower memory limit, because bincode allocates a claimed length
+/// before it finds that the bytes are missing.
 const SHORT_RECORD_BYTES: usize = 64 * 1024;
-/// That limit. It counts what numbers take in memory: at most 16 bytes for one byte of the record.
+/// The memory limit for short records. One encoded byte decodes to at most 16 bytes.
 const SHORT_RECORD_LIMIT_BYTES: usize = 16 * SHORT_RECORD_BYTES;
 
-/// Room for most records, so that encoding them seldom grows the buffer.
+/// An initial buffer capacity that fits most records.
 const MOST_RECORDS_BYTES: usize = 512;
 
 /// Why a record could not be decoded.
@@ -50,18 +50,18 @@ pub fn encode<T: Serialize + ?Sized>(record: &T) -> Vec<u8> {
     bytes
 }
 
-/// As [`encode`], appended to `bytes`: for whoever has to bound where copies come to lie.
+/// Like [`encode`], but appends to `bytes`, for callers that must control where copies end up.
 pub fn encode_into<T: Serialize + ?Sized>(record: &T, bytes: &mut Vec<u8>) {
     bytes.push(FORMAT_BINCODE_2);
     bincode::serde::encode_into_std_write(record, bytes, configuration::<RECORD_LIMIT_BYTES>())
         .expect("writing into memory cannot fail, and our record types serialise totally");
 }
 
-/// Decodes a whole record.
+/// Decodes a complete record.
 ///
 /// # Errors
-/// Any input that is no whole record of this type is refused. There may be several for one value:
-/// [`encode`] writes the shortest.
+/// The input is not exactly one record of this type. A value can have several valid encodings; [`encode`]
+/// writes the shortest.
 pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, CodecError> {
     let (record, length) = decode_beginning(bytes)?;
     match bytes.len() - length {
@@ -70,10 +70,10 @@ pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, CodecError> {
     }
 }
 
-/// Decodes what a record begins with, as its first fields in a tuple; with how many bytes that takes.
+/// Decodes the first fields of a record as a tuple, and returns them with the number of bytes consumed.
 ///
 /// # Errors
-/// It does not begin so.
+/// The record does not begin with these fields.
 pub fn decode_beginning<T: DeserializeOwned>(bytes: &[u8]) -> Result<(T, usize), CodecError> {
     let (&format, body) = bytes.split_first().ok_or(CodecError::Empty)?;
     if format != FORMAT_BINCODE_2 {
@@ -121,7 +121,7 @@ mod tests {
 
     #[test]
     fn a_length_that_is_only_claimed_takes_no_memory() {
-        // 48 MiB of bytes, of a text and of a list, of which nothing follows.
+        // Claims 48 MiB of bytes, text or list elements, with no data following.
         let claimed = [&[1, 252][..], &(48_u32 << 20).to_le_bytes()].concat();
         conclave_fuzz::in_bounded_memory(claimed.len(), || {
             assert!(decode::<Bytes>(&claimed).is_err());

@@ -1,8 +1,7 @@
-//! Who a node is: its cluster, its configured name, and the Raft id of its data directory.
+//! The types that identify a node: its cluster, its configured name, and the Raft ID of its data directory.
 //!
-//! A name and its certificate outlive disks. A Raft id does not: each data directory is an
-//! incarnation with an id of its own, given out through the log and never used again
-//! (rule 4 of docs/architecture.md).
+//! A name and its certificate outlive disks, but a Raft ID does not. Each data directory is an incarnation
+//! with its own ID, which is assigned through the log and never reused (rule 4 of docs/architecture.md).
 
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -15,12 +14,12 @@ pub struct RaftId(pub u64);
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct ClusterId(pub [u8; 16]);
 
-/// What the membership in the log says of one node.
+/// A node's entry in the Raft membership.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, Default)]
 pub struct NodeRecord {
     /// The configured name, which is also the last part of the node certificate's URI name.
     pub name: String,
-    /// Where other nodes reach it: `host:port` of its cluster listener.
+    /// The `host:port` of its cluster listener.
     pub address: String,
 }
 

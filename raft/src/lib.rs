@@ -1,9 +1,8 @@
-//! Conclave's replicated log: orders opaque bytes durably on a majority of nodes.
+//! Conclave's replicated log: it orders opaque entries and stores them durably on a quorum of nodes.
 //!
-//! This crate knows nothing of secrets. It keeps openraft behind one facade, takes its clock, its
-//! randomness, its store and its network as parameters (so that a simulator can supply them), and
-//! owns what the operating system and the network do to a log: durable storage, mutual TLS between
-//! nodes, the formation of a cluster, and the incarnations that make a wiped disk harmless.
+//! This crate knows nothing about secrets. It wraps openraft, and implements log storage, snapshots, mutual
+//! TLS between nodes, cluster formation, and the incarnations that make a wiped disk harmless. The clock,
+//! randomness, storage and network are injected, so that a simulator can supply them.
 //!
 //! May depend on `conclave-files` and `conclave-backoff` only, and on no cipher for data.
 

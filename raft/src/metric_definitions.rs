@@ -1,6 +1,6 @@
-//! Every metric of this crate: its name, help and unit in one place.
+//! The names, units and help texts of this crate's metrics.
 //!
-//! No metric has a label that could name a secret or a person.
+//! No label may identify a secret or a person.
 
 use metrics::{
     Counter, Unit, counter, describe_counter, describe_gauge, describe_histogram, gauge, histogram,
@@ -16,17 +16,17 @@ pub const LAST_LOG_INDEX: &str = "conclave_raft_last_log_index";
 pub const COMMITTED_INDEX: &str = "conclave_raft_committed_index";
 /// Index of the last applied entry.
 pub const APPLIED_INDEX: &str = "conclave_raft_applied_index";
-/// Entries that a follower lacks, as its leader knows it.
+/// Entries by which a follower lags, as seen by the leader.
 pub const FOLLOWER_LAG: &str = "conclave_raft_follower_lag_entries";
 /// Time since a follower last answered its leader.
 pub const FOLLOWER_SILENCE_SECONDS: &str = "conclave_raft_follower_silence_seconds";
-/// How long a member takes to answer, which is its distance.
+/// Round-trip time to another member.
 pub const ROUND_TRIP_SECONDS: &str = "conclave_raft_round_trip_seconds";
-/// The election time-out in force.
+/// The effective election timeout.
 pub const ELECTION_TIMEOUT_SECONDS: &str = "conclave_raft_election_timeout_seconds";
-/// When the node's certificate ends.
+/// When the node's certificate expires.
 pub const CERTIFICATE_EXPIRY_SECONDS: &str = "conclave_raft_certificate_expiry_timestamp_seconds";
-/// When revocation lists are out of date.
+/// When the first revocation list expires.
 pub const REVOCATION_LISTS_EXPIRY_SECONDS: &str = "conclave_revocation_lists_expiry_timestamp_seconds";
 /// Synced writes of the log.
 pub const LOG_SYNCS: &str = "conclave_raft_log_syncs_total";
@@ -44,13 +44,13 @@ pub const SNAPSHOTS_TAKEN: &str = "conclave_raft_snapshots_taken_total";
 pub const SNAPSHOTS_INSTALLED: &str = "conclave_raft_snapshots_installed_total";
 /// How long it took to take a snapshot.
 pub const SNAPSHOT_SECONDS: &str = "conclave_raft_snapshot_seconds";
-/// How long it took to put a verified snapshot in the state's place.
+/// How long it took to install a verified snapshot.
 pub const SNAPSHOT_INSTALL_SECONDS: &str = "conclave_raft_snapshot_install_seconds";
 /// Bytes of snapshots that were sent.
 pub const SNAPSHOT_SENT_BYTES: &str = "conclave_raft_snapshot_sent_bytes_total";
 /// Bytes of snapshots that were received.
 pub const SNAPSHOT_RECEIVED_BYTES: &str = "conclave_raft_snapshot_received_bytes_total";
-/// Snapshots of another node that were refused: for want of room, damaged, or bad.
+/// Received snapshots that were rejected: for lack of space, corrupted in transit, or invalid.
 pub const SNAPSHOTS_REFUSED: &str = "conclave_raft_snapshots_refused_total";
 /// Bytes of entries that were sent to followers.
 pub const APPEND_SENT_BYTES: &str = "conclave_raft_append_sent_bytes_total";
@@ -62,11 +62,11 @@ pub const RECONNECTS: &str = "conclave_raft_reconnects_total";
 pub const CONNECTIONS_FAILED: &str = "conclave_raft_connections_failed_total";
 /// Free space on the data directory's file system.
 pub const SPACE_FREE_BYTES: &str = "conclave_raft_space_free_bytes";
-/// Below so many free bytes it takes only what frees space.
+/// The disk reserve. Below it, the node accepts only entries that free space.
 pub const SPACE_RESERVE_BYTES: &str = "conclave_raft_space_reserve_bytes";
 /// Whether free space is below the reserve.
 pub const SPACE_BELOW_RESERVE: &str = "conclave_raft_space_below_reserve";
-/// Proposals and appends that were refused for want of space.
+/// Proposals and appends that were rejected for lack of space.
 pub const SPACE_REFUSALS: &str = "conclave_raft_space_refusals_total";
 /// Entries that were applied.
 pub const APPLIED_ENTRIES: &str = "conclave_raft_applied_entries_total";
@@ -75,13 +75,13 @@ pub const APPLY_SECONDS: &str = "conclave_raft_apply_seconds";
 
 /// Bytes of table files, by database and column family.
 pub const TABLE_BYTES: &str = "conclave_storage_table_bytes";
-/// Bytes that are in no table file yet.
+/// Bytes in memtables.
 pub const MEMORY_BYTES: &str = "conclave_storage_memory_bytes";
-/// Bytes that compaction is behind with.
+/// Bytes pending compaction.
 pub const UNCOMPACTED_BYTES: &str = "conclave_storage_uncompacted_bytes";
-/// Flushes and compactions that ended.
+/// Completed flushes and compactions.
 pub const COMPACTIONS: &str = "conclave_storage_compactions_total";
-/// Compactions that run.
+/// Running compactions.
 pub const RUNNING_COMPACTIONS: &str = "conclave_storage_running_compactions";
 /// How often writes were slowed or stopped until compaction or the disk had caught up.
 pub const WRITE_STALLS: &str = "conclave_storage_write_stalls_total";
@@ -91,7 +91,7 @@ pub const SECONDS_BUCKETS: &[f64] = &[
     0.000_05, 0.000_1, 0.000_25, 0.000_5, 0.001, 0.002_5, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5,
     5.0, 10.0,
 ];
-/// Upper bounds of histogram buckets for what takes long, in seconds: 10 ms to 10 minutes.
+/// Upper bounds of histogram buckets for long durations in seconds: 10 ms to 10 minutes.
 pub const LONG_SECONDS_BUCKETS: &[f64] = &[
     0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 30.0, 60.0, 120.0, 300.0, 600.0,
 ];
@@ -287,8 +287,7 @@ pub fn describe() {
         Unit::Count,
         "How often writes were slowed or stopped until flushes or compactions had caught up, by database."
     );
-    // Counters and what happens rarely are there from the start, so that the first event is seen as an
-    // increase.
+    // Register counters and rare events up front, so that the first event shows as an increase.
     for name in [SNAPSHOT_SECONDS, SNAPSHOT_INSTALL_SECONDS] {
         let _ = histogram!(name);
     }
@@ -310,7 +309,7 @@ pub fn describe() {
     }
 }
 
-/// How far the log is here.
+/// Records this node's log indexes.
 pub(crate) fn log_indexes(last: Option<u64>, committed: Option<u64>, applied: Option<u64>) {
     for (name, index) in [
         (LAST_LOG_INDEX, last),
@@ -321,7 +320,7 @@ pub(crate) fn log_indexes(last: Option<u64>, committed: Option<u64>, applied: Op
     }
 }
 
-/// What this node knows of a follower; NaN: nothing.
+/// Records a follower's lag and silence. NaN means unknown.
 pub(crate) fn follower(name: &str, lag_entries: f64, silence_s: f64) {
     gauge!(FOLLOWER_LAG, "follower" => name.to_owned()).set(lag_entries);
     gauge!(FOLLOWER_SILENCE_SECONDS, "follower" => name.to_owned()).set(silence_s);
@@ -340,15 +339,15 @@ pub(crate) fn certificate_expires(at: SystemTime) {
     gauge!(CERTIFICATE_EXPIRY_SECONDS).set(since_1970.as_secs_f64());
 }
 
-/// When the first revocation list of an authority ("clients" or "nodes") is out of date; NaN: it has none, or
-/// none that says.
+/// Records when the first revocation list of a CA ("clients" or "nodes") expires, or NaN if no list has an
+/// expiry.
 pub fn revocation_lists_expire(of: &'static str, at: Option<SystemTime>) {
     let since_1970 = at.and_then(|at| at.duration_since(SystemTime::UNIX_EPOCH).ok());
     gauge!(REVOCATION_LISTS_EXPIRY_SECONDS, "of" => of)
         .set(since_1970.map_or(f64::NAN, |at| at.as_secs_f64()));
 }
 
-/// How large a column family is.
+/// The sizes of a column family.
 pub(crate) struct ColumnFamilySizes {
     pub table_bytes: u64,
     pub memory_bytes: u64,
@@ -365,7 +364,7 @@ pub(crate) fn column_family(database: &'static str, family: &'static str, sizes:
     }
 }
 
-/// What a database does in the background; `compactions` and `stalls` since the last call.
+/// Records a database's background work. `compactions` and `stalls` are increments since the last call.
 pub(crate) fn background_work(database: &'static str, running: u64, compactions: u64, stalls: u64) {
     gauge!(RUNNING_COMPACTIONS, "database" => database).set(running as f64);
     counter!(COMPACTIONS, "database" => database).increment(compactions);
@@ -413,7 +412,7 @@ pub(crate) fn snapshot_received_bytes(bytes: usize) {
 }
 
 pub(crate) fn append_sent_bytes(bytes: usize) {
-    /// Found once: the registry takes longer to find it than counting takes.
+    /// Cached, because the registry lookup costs more than the increment.
     static KEPT: LazyLock<Counter> = LazyLock::new(|| counter!(APPEND_SENT_BYTES));
     KEPT.increment(bytes as u64);
 }

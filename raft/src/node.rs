@@ -1,4 +1,4 @@
-//! One node of the replicated log: the facade that `conclave-cluster` builds on.
+//! [`RaftNode`], the handle to one node of the replicated log. `conclave-cluster` builds on it.
 
 mod config;
 pub(crate) mod core;
@@ -58,7 +58,7 @@ use tokio::{
 
 /// The handle to a running node. Cheap to clone.
 ///
-/// Every future may be dropped at any time; what it started goes on.
+/// Any of its futures may be dropped at any time; the operation that it started continues.
 #[derive(Clone)]
 pub struct RaftNode {
     inner: Arc<Inner>,
@@ -72,16 +72,16 @@ struct Inner {
 }
 
 impl RaftNode {
-    /// How many [`Self::call`]s to one node may wait at once; more fail with [`CallError::Busy`].
+    /// The maximum number of concurrent [`Self::call`]s to one node. More fail with [`CallError::Busy`].
     pub const CALLS_IN_FLIGHT: usize = multiplexed::QUESTIONS;
 
-    /// Opens the data directory and takes part from then on, over the given parts. The cluster
-    /// forms, or lets the node in, in the background; see [`Self::status`].
+    /// Opens the data directory and starts the node. Bootstrapping or joining the cluster happens in the
+    /// background; see [`Self::status`].
     ///
-    /// [`crate::formation::set_aside_if_reverted`] is to be called before the state machine is opened.
+    /// Call [`crate::formation::set_aside_if_reverted`] before opening the state machine.
     ///
     /// # Errors
-    /// What cannot be used, by name: a file, a directory of another cluster or node, certificates.
+    /// A file or certificate is unusable, or the directory belongs to another cluster or node.
     pub async fn start(
         options: RaftOptions,
         parts: NodeParts,
@@ -117,17 +117,17 @@ impl RaftNode {
         async move { queued?.await }
     }
 
-    /// Whether more is proposed than what only frees space: this node's disk has space, and while it
-    /// leads those of a majority of the voters have.
+    /// Whether ordinary proposals are accepted, and not just those that free space. This node's disk must
+    /// have space and, if it is the leader, so must those of a quorum.
     pub fn takes_ordinary_entries(&self) -> bool {
         self.inner.core.takes_ordinary_entries()
     }
 
-    /// On the leader: confirms with a quorum, by messages sent after this call, that it still
-    /// leads, and returns the index that every read that starts now must have applied. No lease.
+    /// Returns the index that a linearizable read must wait for (Raft's ReadIndex). The leader confirms its
+    /// leadership with a quorum, by messages sent after this call; it never uses a lease.
     ///
     /// # Errors
-    /// [`ProposeError::NotLeader`] when it does not lead, or no quorum confirms it in time.
+    /// [`ProposeError::NotLeader`] if this node is not the leader, or no quorum confirms it in time.
     pub async fn read_index(&self, deadline: Instant) -> Result<u64, ProposeError> {
         let raft = self.raft()?;
         let not_confirmed = ProposeError::NotLeader { leader: None };
@@ -163,7 +163,8 @@ impl RaftNode {
         matches!(timeout_at(deadline, applied).await, Ok(Ok(_)))
     }
 
-    /// Asks another node's [`PeerService`]. At most [`Self::CALLS_IN_FLIGHT`] wait per node.
+    /// Sends a request to another node's [`PeerService`]. At most [`Self::CALLS_IN_FLIGHT`] can be pending
+    /// per node.
     ///
     /// # Errors
     /// See [`CallError`].
@@ -198,12 +199,12 @@ impl RaftNode {
         }
     }
 
-    /// The present state, and a notice of each change.
+    /// Subscribes to the node's status.
     pub fn status(&self) -> watch::Receiver<RaftStatus> {
         self.inner.core.status.subscribe()
     }
 
-    /// How the members' disks stand. On the leader only; elsewhere it is empty.
+    /// Returns the state of each member's disk. Empty unless this node is the leader.
     pub fn disks(&self) -> BTreeMap<RaftId, MemberDisk> {
         let core = &self.inner.core;
         let status = core.status.borrow();
@@ -233,23 +234,23 @@ impl RaftNode {
             .collect()
     }
 
-    /// The election time-out in force: the operator's, or what the farthest voter asks for.
+    /// The effective election timeout: as configured, or derived from the round-trip time to the farthest
+    /// voter.
     pub fn election_timeout(&self) -> Duration {
         self.inner.core.election_timeout()
     }
 
-    /// How long the farthest voter takes to answer that this node needs; 400 ms at most.
+    /// The round-trip time to the farthest voter that this node depends on, capped at 400 ms.
     pub fn farthest_round_trip(&self) -> Duration {
         distance::to_farthest_voter(&self.inner.core)
     }
 
-    /// How long each other member takes to answer: its distance.
+    /// The round-trip time to each other member.
     pub fn round_trips(&self) -> BTreeMap<RaftId, Duration> {
         self.inner.core.distances.round_trips()
     }
 
-    /// Brings metrics up to date that are looked up, not counted: for whoever scrapes. Blocks for some
-    /// milliseconds.
+    /// Updates the metrics that are sampled at scrape time. Blocks for a few milliseconds.
     pub fn show_metrics(&self) {
         let Inner { core, transport, .. } = &*self.inner;
         let status = core.status.borrow().clone();
@@ -265,13 +266,13 @@ impl RaftNode {
         }
     }
 
-    /// Counts how often a member found a snapshot of this node's state to be bad: the state behind it
-    /// may be damaged, and should be looked through.
+    /// Subscribes to the number of times that a member rejected this node's snapshot as invalid. An increase
+    /// means that the local state may be corrupt and should be scanned.
     pub fn doubts(&self) -> watch::Receiver<u64> {
         self.inner.core.doubts.subscribe()
     }
 
-    /// Whether the cluster was marked as one for development when it was made.
+    /// Whether the cluster was bootstrapped as a development cluster.
     pub fn dev(&self) -> bool {
         self.inner.core.dev()
     }
@@ -296,8 +297,8 @@ impl RaftNode {
         })
     }
 
-    /// Hands leadership to `to`, or to the voter with the longest flushed log. Returns when another
-    /// node leads.
+    /// Transfers leadership to `to`, or to the voter with the longest flushed log. Returns when another node
+    /// is the leader.
     ///
     /// # Errors
     /// See [`MembershipError`].
@@ -319,37 +320,37 @@ impl RaftNode {
         }
     }
 
-    /// How far the snapshots are that this node sends now, by receiver.
+    /// The progress of the snapshots that this node is sending, by receiver.
     pub fn snapshots_sent(&self) -> BTreeMap<RaftId, SnapshotProgress> {
         self.inner.transport.snapshots_sent.running()
     }
 
-    /// Reads the certificates again. Connections that were opened with the old ones end between two
-    /// frames, and are opened anew.
+    /// Reloads the certificates. Connections that use the old ones are closed between two frames and
+    /// reopened.
     ///
     /// # Errors
-    /// What cannot be used, by name; the old certificates stay in force.
+    /// A file is unusable. The old certificates then stay in use.
     pub fn reload_certificates(&self) -> Result<(), String> {
         self.inner.transport.network.reload()
     }
 
-    /// Stops the node for good, because going on could make replicas diverge. The reason appears
-    /// in the status and the log; the process is expected to exit.
+    /// Halts the node, because continuing could make replicas diverge. The reason appears in the status and
+    /// the log, and the process is expected to exit.
     pub fn halt(&self, reason: String) {
         self.inner.core.halt(reason);
         self.inner.transport.cut();
     }
 
-    /// As [`Self::halt`], for a node whose state was found to be another than it must be: the data
-    /// directory is marked first, and no later start takes part with it. It is not marked for what only
-    /// this node saw while the other voters that answer are no majority. Goes on when it is dropped.
+    /// Like [`Self::halt`], for a node whose state is corrupt or has diverged. It first marks the data
+    /// directory, so that the node cannot start on it again. The marker is omitted if only this node saw the
+    /// problem and the other responding voters are not a quorum. The operation continues if the future is
+    /// dropped.
     pub async fn halt_for_good(&self, reason: String, evidence: Evidence) {
         disproof::halt_for_good(&self.inner.core, &self.inner.transport, reason, evidence).await;
     }
 
-    /// Stops: hands leadership over first when this node leads and another voter answers, then stops
-    /// taking part. With no grace nothing is handed over. Afterwards the data directory may be opened
-    /// again.
+    /// Shuts the node down. A leader first transfers leadership, if another voter responds and `grace` is not
+    /// zero. Afterwards the data directory can be opened again.
     pub async fn shutdown(&self, grace: Duration) {
         life::hand_over(&self.inner.core, &self.inner.transport, grace).await;
         life::stop(&self.inner.core, &self.inner.transport).await;

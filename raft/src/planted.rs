@@ -1,10 +1,9 @@
-//! Faults that are planted on purpose, one at a time, so that `jepsen/` can be shown to find them.
-//! This exists only with the feature `planted-faults`, which no build for users has. Each place that
-//! asks is marked with that feature.
+//! Deliberate bugs, enabled one at a time, that show that `jepsen/` detects them. This module and its call
+//! sites exist only with the feature `planted-faults`, which release builds do not have.
 
 use std::sync::LazyLock;
 
-/// Names the fault in a node's environment.
+/// The environment variable that selects the fault.
 pub const VARIABLE: &str = "CONCLAVE_PLANTED_FAULT";
 
 /// Whether this fault is planted in this process.

@@ -1,17 +1,14 @@
-//! The runtime that nodes and openraft run on: tokio, with randomness and threads that a simulator
-//! can take over, and a clock for openraft that may run slower ([`Pace`]).
+//! The async runtime of a node and of openraft: tokio, with randomness and threads that a simulator can take
+//! over, and a clock for openraft that can be slowed down ([`Pace`]).
 //!
-//! Election timeouts, jitter and random ids are drawn from the runtime. Outside a
-//! [`Runtime::seeded`] scope they come from the operating system; inside, every draw follows from
-//! the scope's seed and the order of the tasks that draw, so that a run can be repeated. What blocks
-//! runs on threads outside of a scope, and as tasks among the others inside it: one thread does
-//! everything, in an order that follows from the seed. The clock is tokio's, which a test pauses and
-//! advances (`tokio::time::pause`).
+//! Election timeouts, jitter and random IDs are drawn from the runtime. Normally they come from the operating
+//! system. Inside a [`Runtime::seeded`] scope they follow from the seed and the order of the tasks, so a run
+//! is reproducible. Blocking work then runs as ordinary tasks on the same thread. The clock is tokio's, which
+//! a test can pause and advance (`tokio::time::pause`).
 //!
-//! Invariants: a task that is spawned inside a scope has a seed of its own that follows from its
-//! parent's, so that tasks never share a sequence, and two nodes in one process never share a seed.
-//! Inside a scope no thread is started. Nothing in this crate or above it spawns a task, starts a
-//! thread or draws a number by another way.
+//! Invariants: a task spawned inside a scope gets its own seed, derived from its parent's, so no two tasks or
+//! nodes in a process share a sequence. No thread is started inside a scope. Nothing in this crate or above
+//! it bypasses the runtime to spawn a task, start a thread or draw a random number.
 
 mod pace;
 
@@ -37,16 +34,16 @@ tokio::task_local! {
     static SCOPE: Scope;
 }
 
-/// What a task hands on to those that it spawns.
+/// The task-local state that spawned tasks inherit.
 struct Scope {
-    /// What its randomness follows from; `None` for the system's.
+    /// The random seed; `None` to use the operating system's randomness.
     seed: Option<Cell<u64>>,
-    /// The clock that openraft reads there; `None` for tokio's.
+    /// The clock that openraft reads; `None` for tokio's.
     pace: Option<Pace>,
 }
 
 impl Scope {
-    /// That of a task that is spawned now; `None` where there is nothing to hand on.
+    /// The scope for a task that is spawned now; `None` if there is nothing to inherit.
     fn inherited() -> Option<Self> {
         let seed = draw_seed().map(|seed| Cell::new(mix(seed, OF_A_CHILD)));
         let pace = Pace::present();
@@ -65,8 +62,8 @@ impl Runtime {
         SCOPE.scope(scope, future).await
     }
 
-    /// Runs `future` so that openraft, there and in every task that is spawned from it through the runtime,
-    /// reads this clock.
+    /// Runs `future` so that openraft reads this clock, in it and in every task that it spawns through the
+    /// runtime.
     pub async fn paced<F: Future>(pace: Pace, future: F) -> F::Output {
         let scope = Scope {
             seed: draw_seed().map(|seed| Cell::new(mix(seed, OF_A_CHILD))),
@@ -75,8 +72,8 @@ impl Runtime {
         SCOPE.scope(scope, future).await
     }
 
-    /// What is to be given to a set of tasks (`JoinSet`, `TaskTracker`) in place of `future`: it runs
-    /// as [`AsyncRuntime::spawn`] would run it.
+    /// Wraps `future` for a `JoinSet` or `TaskTracker`, so that it inherits the scope as with
+    /// [`AsyncRuntime::spawn`].
     pub fn inherited<F: Future>(future: F) -> impl Future<Output = F::Output> + use<F> {
         let scope = Scope::inherited();
         async move {
@@ -87,10 +84,10 @@ impl Runtime {
         }
     }
 
-    /// Runs a task that blocks its thread, on a thread of its own; inside a scope, among the others.
+    /// Runs a blocking task on a dedicated thread or, inside a seeded scope, as an ordinary task.
     ///
     /// # Errors
-    /// The system refuses a thread.
+    /// The thread cannot be created.
     pub fn spawn_thread(
         name: &str,
         task: impl Future<Output = ()> + Send + 'static,
@@ -105,8 +102,8 @@ impl Runtime {
         Ok(DedicatedThread { thread })
     }
 
-    /// 16 random bytes, for ids that must be unique: the operating system's, outside a scope, also
-    /// where a machine was cloned while it ran.
+    /// Returns 16 random bytes for a unique ID. Outside a seeded scope they come directly from the kernel, so
+    /// they differ even between clones of a running virtual machine.
     pub fn random_16_bytes() -> [u8; 16] {
         let mut bytes = [0; 16];
         if let Some(seed) = draw_seed() {
@@ -122,8 +119,8 @@ impl Runtime {
     }
 }
 
-/// Where a task of [`Runtime::spawn_thread`] runs. Dropped, it waits for the task's end, which the
-/// task has to be told of before; inside a scope the task goes on to its end by itself.
+/// The thread started by [`Runtime::spawn_thread`]. Dropping it joins the thread, so tell the task to end
+/// first. Inside a seeded scope there is no thread, and the task finishes independently.
 #[derive(Debug)]
 pub struct DedicatedThread {
     thread: Option<thread::JoinHandle<()>>,
@@ -134,18 +131,18 @@ impl Drop for DedicatedThread {
         if let Some(thread) = self.thread.take()
             && thread.thread().id() != thread::current().id()
         {
-            // A panic there was reported by the panic hook; there is nothing left to do about it.
+            // The panic hook has already reported any panic.
             let _ = thread.join();
         }
     }
 }
 
-/// Where one caller's random numbers come from.
+/// The random number generator that the runtime gives to a caller.
 #[derive(Debug)]
 pub enum Randomness {
-    /// The operating system, by way of a generator of the thread.
+    /// The thread-local generator, seeded by the operating system.
     System(ThreadRng),
-    /// The seed of the present [`Runtime::seeded`] scope.
+    /// A generator seeded from the current [`Runtime::seeded`] scope.
     Seeded(SmallRng),
 }
 
@@ -286,7 +283,7 @@ impl AsyncRuntime for Runtime {
         F: FnOnce() -> T + Send + 'static,
         T: Send + 'static,
     {
-        // Either way the function runs to its end, also where nobody waits for it any more.
+        // Either way, the function runs to completion even if the future is dropped.
         let task = if is_seeded() {
             Self::spawn(async { function() })
         } else {
@@ -300,7 +297,7 @@ fn is_seeded() -> bool {
     SCOPE.try_with(|scope| scope.seed.is_some()).unwrap_or(false)
 }
 
-/// Takes the present scope's seed and steps the scope on.
+/// Returns the current scope's seed and advances it.
 fn draw_seed() -> Option<u64> {
     let drawn = SCOPE.try_with(|scope| {
         let seed = scope.seed.as_ref()?;

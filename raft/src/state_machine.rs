@@ -1,14 +1,13 @@
-//! The seam to the state machine: what the log needs of the thing that it feeds.
+//! The [`StateMachine`] trait, to which the log applies committed entries.
 //!
-//! Everything here is opaque bytes in an order. The implementation lives in `conclave-cluster`;
-//! the rule that it must keep is that the state after an entry depends only on the state before it
-//! and on the entry.
+//! Entries are opaque bytes here. The implementation is in `conclave-cluster`. It must be deterministic: the
+//! state after an entry depends only on the previous state and the entry.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use std::{io, path::PathBuf};
 
-/// One committed entry's place in the log.
+/// The term and index of a log entry.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize, Default)]
 pub struct LogPosition {
     /// The term of the leader that appended the entry.
@@ -24,22 +23,20 @@ pub enum CommittedPayload {
     Blank,
     /// An opaque proposal.
     Proposal(Bytes),
-    /// A membership, encoded by [`crate::codec`]; the state machine stores it as it is.
+    /// A membership, encoded by [`crate::codec`]. The state machine stores it unchanged.
     Membership(Bytes),
 }
 
 /// A committed entry, in log order.
 #[derive(Clone, Debug)]
 pub struct CommittedEntry {
-    /// Where it lies in the log.
     pub position: LogPosition,
-    /// What it carries.
     pub payload: CommittedPayload,
-    /// Whether somebody waits for the response. The state after the entry must not depend on it.
+    /// Whether a caller is waiting for the response. The state after the entry must not depend on this.
     pub answered: bool,
 }
 
-/// What the state machine durably knows of the log.
+/// The position and membership that the state machine has durably applied.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct AppliedState {
     /// The last applied entry, or `None` for an empty state.
@@ -48,8 +45,8 @@ pub struct AppliedState {
     pub membership: Option<(LogPosition, Bytes)>,
 }
 
-/// A complete copy of the state at exactly one applied position, as a directory of files that
-/// nobody changes any more. The receiver verifies it before installing.
+/// A complete copy of the state at one applied position, as a directory of immutable files. A receiver
+/// verifies it before installing it.
 #[derive(Clone, Debug)]
 pub struct Checkpoint {
     /// The directory that holds the files.
@@ -62,41 +59,41 @@ pub struct Checkpoint {
     pub size_bytes: u64,
 }
 
-/// A deterministic state machine fed by the log. Calls are serial, but for `flush` and `verify`;
-/// each may block (the caller runs them off the async threads).
+/// A deterministic state machine fed by the log. Calls are serial, except `flush` and `verify`. All may
+/// block; the caller runs them off the async threads.
 ///
-/// Any `Err` halts the node: it stands for local damage, never for a refused command. One of the kind
-/// `InvalidData` from `apply` or `checkpoint` says that what is stored is not what was written, also at
-/// a second look: the node does not start on it again while others serve.
+/// Any `Err` halts the node. It means a local fault, never a rejected command. `InvalidData` from `apply` or
+/// `checkpoint` means corruption that a second read confirmed. The node then does not start on this data
+/// again while the other nodes can serve.
 pub trait StateMachine: Send + Sync + 'static {
     /// What is durably applied. Called at start and after an installation.
     fn applied(&self) -> io::Result<AppliedState>;
 
-    /// Applies entries in order, atomically with their positions, and returns one response per
-    /// entry (empty where nobody waits for it, and for blank and membership entries). The responses
-    /// of one call are bounded in bytes together. Not synced: the log is the durable copy.
+    /// Applies entries in order, atomically with their positions, and returns one response per entry. A
+    /// response is empty if no caller is waiting, and for blank and membership entries. The total size of one
+    /// call's responses is limited. Nothing is synced, because the log is the durable copy.
     fn apply(&self, entries: Vec<CommittedEntry>) -> io::Result<Vec<Bytes>>;
 
-    /// Makes everything applied so far durable; returns the position that is now on disk. May run beside
-    /// any other call: applies go on meanwhile. An error is a failed disk, but for
-    /// [`io::ErrorKind::NotFound`]: the state's folder was taken away, as when a node ended.
+    /// Makes everything applied so far durable, and returns the position that is now on disk. May run
+    /// concurrently with any other call. An error means a disk failure, except [`io::ErrorKind::NotFound`],
+    /// which means that the state's directory was removed, as after a node has stopped.
     fn flush(&self) -> io::Result<Option<LogPosition>>;
 
-    /// Takes a checkpoint of the present state into `directory` (which does not exist yet). Called between
-    /// two applies, soon after a `flush`: cheap (hard links, and what came since then).
+    /// Writes a checkpoint of the current state to `directory`, which does not exist yet. It is called
+    /// between two applies, soon after a `flush`, so it is cheap: hard links, plus the data written since.
     fn checkpoint(&self, directory: PathBuf) -> io::Result<Checkpoint>;
 
-    /// Verifies a received checkpoint: its position, its membership, and the digest over everything
-    /// in it. Changes nothing, and may run beside any other call.
+    /// Verifies a received checkpoint: its position, its membership and its digest. Changes nothing, and may
+    /// run concurrently with any other call. It must call `go_on` periodically, and stop if that returns
+    /// false.
     ///
     /// # Errors
-    /// Of the kind `InvalidData` when it is not the copy of a state that it claims to be; its sender
-    /// is told. Any other error is this node's own, also that `go_on`, which is to be asked now and then,
-    /// said no.
+    /// `InvalidData` if the checkpoint is not what it claims to be; that is reported to the sender. Any other
+    /// error, including cancellation by `go_on`, is local.
     fn verify(&self, checkpoint: &Checkpoint, go_on: &dyn Fn() -> bool) -> io::Result<()>;
 
-    /// Replaces the state by a checkpoint that was verified, atomically: a crash leaves either the
-    /// old state or the new one. The checkpoint's files stay as they are (link or copy them): they
-    /// become this node's current snapshot.
+    /// Atomically replaces the state with a verified checkpoint: a crash leaves either the old state or the
+    /// new one. Link or copy the checkpoint's files without changing them, because they become this node's
+    /// current snapshot.
     fn install(&self, checkpoint: Checkpoint) -> io::Result<()>;
 }

@@ -1,7 +1,7 @@
-//! The types that openraft is configured with, and their stored forms.
+//! openraft's type configuration, and the stored forms of its types.
 //!
-//! An entry carries opaque bytes. What openraft itself has to store (positions, votes, memberships)
-//! is written as records of our own, so that a new openraft cannot change what lies on our disks.
+//! An entry carries opaque bytes. Positions, votes and memberships are stored as Conclave's own records, so
+//! that an openraft upgrade cannot change the disk format.
 
 use crate::{
     codec::{self, CodecError},
@@ -32,7 +32,7 @@ openraft::declare_raft_types!(
 
 /// A leader's term and id; at most one leader a term.
 pub type LeaderId = leader_id_std::LeaderId<u64, u64>;
-/// What remains of a leader's id in a log id: its term.
+/// The part of a leader's ID that a log ID contains: its term.
 pub type CommittedLeaderId = alias::CommittedLeaderIdOf<LogTypes>;
 /// An entry's term and index.
 pub type LogId = alias::LogIdOf<LogTypes>;
@@ -46,11 +46,11 @@ pub type Payload = alias::PayloadOf<LogTypes>;
 pub type Membership = openraft::Membership<u64, NodeRecord>;
 /// A membership with the position of the entry that set it.
 pub type StoredMembership = alias::StoredMembershipOf<LogTypes>;
-/// What a snapshot contains.
+/// A snapshot's last log ID and membership.
 pub type SnapshotMeta = alias::SnapshotMetaOf<LogTypes>;
 /// A running openraft node over our state machine.
 pub type Raft = openraft::Raft<LogTypes, StateMachineAdapter>;
-/// What openraft publishes of itself.
+/// openraft's metrics.
 pub type Metrics = openraft::RaftMetrics<LogTypes>;
 
 /// What an entry carries on behalf of the state machine: opaque bytes, shared by the log, the
@@ -58,7 +58,7 @@ pub type Metrics = openraft::RaftMetrics<LogTypes>;
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Proposal(pub Bytes);
 
-/// What the state machine answered to an entry: opaque bytes.
+/// The state machine's response to an entry: opaque bytes.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Response(pub Bytes);
 
@@ -68,14 +68,14 @@ impl fmt::Display for Proposal {
     }
 }
 
-/// Shows the length only: contents never reach a log.
+/// Prints only the length, so that contents never reach a log.
 impl fmt::Debug for Proposal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Proposal({} bytes)", self.0.len())
     }
 }
 
-/// Shows the length only: contents never reach a log.
+/// Prints only the length, so that contents never reach a log.
 impl fmt::Debug for Response {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Response({} bytes)", self.0.len())
@@ -115,16 +115,16 @@ pub fn encode_membership(membership: &Membership) -> Bytes {
     codec::encode(&record).into()
 }
 
-/// Decodes what [`encode_membership`] wrote.
+/// Decodes the output of [`encode_membership`].
 ///
 /// # Errors
-/// Refuses malformed records, and memberships with a voter that is no node.
+/// The record is malformed, or a voter is not among its nodes.
 pub fn decode_membership(bytes: &[u8]) -> Result<Membership, CodecError> {
     let record: MembershipRecord = codec::decode(bytes)?;
     Membership::new(record.voters, record.nodes).map_err(|error| CodecError::Malformed(error.to_string()))
 }
 
-/// The membership that a state machine or a checkpoint knows, as openraft wants it.
+/// Converts the membership of a state machine or checkpoint to openraft's form.
 ///
 /// # Errors
 /// See [`decode_membership`].
@@ -135,7 +135,7 @@ pub fn stored_membership(known: Option<&(LogPosition, Bytes)>) -> Result<StoredM
     })
 }
 
-/// What [`stored_membership`] made, in our own form again.
+/// The inverse of [`stored_membership`].
 pub fn known_membership(stored: &StoredMembership) -> Option<(LogPosition, Bytes)> {
     let log_id = stored.log_id().as_ref()?;
     Some(((*log_id).into(), encode_membership(stored.membership())))

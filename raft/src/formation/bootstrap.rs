@@ -1,4 +1,5 @@
-//! Static bootstrap: one proposal, accepted by all, initialised by one.
+//! Static bootstrap: the first configured node proposes a cluster, and initializes it when all others have
+//! accepted.
 
 use super::{
     Configured, OwnIdentity, PAUSE, STEP_DEADLINE, ask,
@@ -15,8 +16,8 @@ use crate::{
 use futures::future::join_all;
 use std::{collections::BTreeMap, io, sync::Arc};
 
-/// Makes the proposal of a new cluster and accepts it here, durably. Only the first configured node
-/// does so, and only when all others said that they are empty.
+/// Creates the proposal for a new cluster and accepts it durably on this node. Only the first configured node
+/// does so, and only after all others have reported that they are empty.
 pub(super) async fn propose(own: &OwnIdentity) -> io::Result<()> {
     let configured = &own.configured;
     let members = (1..).map(RaftId).zip(&configured.nodes);
@@ -40,7 +41,7 @@ pub(super) async fn propose(own: &OwnIdentity) -> io::Result<()> {
     own.step(Identity::Accepted(formation)).await
 }
 
-/// Sends the proposal that this node has accepted until every other node has too.
+/// Sends this node's proposal until every other node has accepted it.
 pub(crate) async fn collect_acceptances(
     own: &OwnIdentity,
     transport: &Arc<Transport>,
@@ -74,7 +75,7 @@ pub(crate) async fn collect_acceptances(
     join_all(asked).await;
 }
 
-/// Considers another node's proposal; the acceptance is durable when this returns.
+/// Accepts or rejects another node's proposal. An acceptance is durable when this returns.
 pub(crate) async fn consider(own: &OwnIdentity, from: &Peer, proposal: Proposal) -> Result<(), String> {
     let configured = &own.configured;
     let first = configured.nodes.first().map(|(name, _)| name);

@@ -1,4 +1,5 @@
-//! What becomes of a data directory whose disk was found to be reverted, or whose state was disproved.
+//! Startup handling of a data directory that is marked as reverted (an old copy of the disk) or disproved
+//! (corrupt or diverged).
 
 use crate::{
     identity::ClusterId,
@@ -16,12 +17,12 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// The snapshots within a data directory.
+/// The name of the snapshot directory within a data directory.
 pub(crate) const SNAPSHOT_DIRECTORY: &str = "snapshots";
-/// What a data directory holds beside the log.
+/// The directories that are set aside in addition to the log.
 const SET_ASIDE: [&str; 2] = ["state", SNAPSHOT_DIRECTORY];
 
-/// Says that this directory's data was set aside, and of which cluster it was.
+/// The marker file that records that the data was set aside, and its cluster ID.
 const MARK: &str = "set-aside";
 
 #[derive(Serialize, Deserialize)]
@@ -29,12 +30,12 @@ struct MarkRecord {
     cluster_id: ClusterId,
 }
 
-/// The cluster that this directory was part of before its data was set aside. Such a directory is not
-/// like an empty one: it joins that cluster again, and never forms another. Were all nodes' disks set
-/// aside, they would else agree on a new, empty cluster.
+/// Returns the cluster that this directory belonged to before its data was set aside. Unlike an empty
+/// directory, it can only rejoin that cluster. Otherwise, if all nodes set their data aside, they would
+/// bootstrap a new, empty cluster.
 ///
 /// # Errors
-/// The mark cannot be read or is damaged.
+/// The marker file is unreadable or corrupt.
 pub(super) fn set_aside_from(data_dir: &Path) -> io::Result<Option<ClusterId>> {
     let bytes = match fs::read(data_dir.join(MARK)) {
         Ok(bytes) => bytes,
@@ -49,18 +50,18 @@ pub(super) fn set_aside_from(data_dir: &Path) -> io::Result<Option<ClusterId>> {
     Ok(Some(record.cluster_id))
 }
 
-/// Moves what a reverted directory holds to a folder within it, so that the node starts empty and
-/// joins again as a new incarnation. To be called at each start before anything in the directory is
-/// opened. Returns the folder, or `None` when the directory is not marked as reverted.
+/// Moves the contents of a reverted directory into a subdirectory, so that the node starts empty and rejoins
+/// as a new incarnation. Call it at each start, before opening anything in the directory. Returns the
+/// subdirectory, or `None` if the directory is not marked as reverted.
 ///
 /// # Errors
-/// The directory's, naming the path. A directory whose state was disproved is refused: nothing of it may
-/// be used, and only an operator takes it out of the way.
+/// An I/O error, or the directory is marked as disproved. Disproved data must not be used, and only an
+/// operator may remove it.
 pub fn set_aside_if_reverted(data_dir: &Path, disk: &dyn LogDisk) -> io::Result<Option<PathBuf>> {
     if !disk.exists() {
         return Ok(None);
     }
-    // The whole log is read where it may say so.
+    // Open the whole log only if the quick check cannot rule out a marker.
     if let Ok(Identity::Empty | Identity::Accepted(_) | Identity::Member(_)) = IdentityStore::look(disk) {
         return Ok(None);
     }
@@ -88,22 +89,21 @@ pub fn set_aside_if_reverted(data_dir: &Path, disk: &dyn LogDisk) -> io::Result<
         if path.exists() {
             fs::rename(&path, aside.join(name))?;
         }
-        // Where it came to lie first: a power cut must not take both names.
+        // Sync the destination first, so that a power cut cannot lose both directory entries.
         sync_directory(&aside)?;
         sync_directory(data_dir)?;
     }
-    // The log goes last: it bears the mark.
+    // The log moves last, because it contains the "reverted" marker.
     disk.set_aside(&aside)?;
     sync_directory(data_dir)?;
     Ok(Some(aside))
 }
 
-/// Takes the mark off a directory whose node had found its own state to be damaged. To be called only
-/// when a look at all of it found it to be what was written; any other directory stays as it is.
-/// Returns whether there was such a mark.
+/// Clears the marker that a node set after it found its own state corrupt. Call it only after a full scan has
+/// found the state intact. Any other marker stays. Returns whether one was cleared.
 ///
 /// # Errors
-/// The directory's, naming the path.
+/// An I/O error, which names the path.
 pub fn acquit(disk: &dyn LogDisk) -> io::Result<bool> {
     if !disk.exists() {
         return Ok(false);
@@ -111,7 +111,7 @@ pub fn acquit(disk: &dyn LogDisk) -> io::Result<bool> {
     IdentityStore::new(disk.open()?, OnFatal::exit()).acquit()
 }
 
-/// Why a node does not start on a directory whose state was disproved, and what to do.
+/// The startup error for a disproved directory, with recovery instructions.
 pub(crate) fn disproved(was: &Formation, reason: &str, by: Evidence) -> io::Error {
     let raft_id = was.raft_id;
     let or = match by {

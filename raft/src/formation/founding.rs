@@ -1,9 +1,9 @@
-//! Founds a new cluster of one node on a state that is there already: on a backup's, or on what the last node of
-//! another cluster has.
+//! Creates a new single-node cluster from an existing state: a backup, or the data of a lost cluster's last
+//! node.
 //!
-//! All of it is prepared in a folder within the data directory. One rename makes it count. From then on whoever
-//! uses the directory first puts what was prepared in the place of what was there; so a crash leaves the old data
-//! or the new, and never a part of both. What was there is set aside, and deleted by nobody.
+//! Everything is prepared in a staging directory inside the data directory, and one rename commits it. After
+//! that, the next user of the data directory finishes moving the files into place. So a crash leaves either
+//! the old data or the new, never a mix. The old data is set aside and never deleted.
 
 use super::directory::SNAPSHOT_DIRECTORY;
 use crate::{
@@ -25,48 +25,49 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// Where it is prepared.
+/// The staging directory.
 const UNFINISHED: &str = "founding.unfinished";
-/// What that is called once it is whole; the new cluster's id follows.
+/// The staging directory's name once it is committed, followed by the new cluster's ID.
 const PREPARED: &str = "founding-";
-/// Where what was there before is set aside; the new cluster's id follows.
+/// The directory for the old data, followed by the new cluster's ID.
 const ASIDE: &str = "before-";
 
-/// A cluster that is being founded. Dropped before it is committed, it leaves nothing.
+/// A new cluster that is being staged. Dropping it before the commit removes all its files.
 pub struct Founding<'d> {
     directory: &'d DirectoryLock,
     folder: PathBuf,
 }
 
-/// A cluster that was founded in a directory.
+/// The result of creating a cluster in a data directory.
 pub struct Founded {
-    /// Its id.
+    /// The new cluster's ID.
     pub cluster_id: ClusterId,
-    /// What the directory held before, if that was anything.
+    /// Where the old data was moved, if there was any.
     pub set_aside: Option<PathBuf>,
 }
 
 impl<'d> Founding<'d> {
-    /// Begins. [`finish_founding`] comes before, so that there is no other.
+    /// Creates the staging directory. Call [`finish_founding`] first, so that none exists.
     ///
     /// # Errors
-    /// The directory's, naming the path.
+    /// An I/O error, which names the path.
     pub fn begin(directory: &'d DirectoryLock) -> io::Result<Self> {
         let folder = directory.path().join(UNFINISHED);
         fs::create_dir(&folder).map_err(named(&folder))?;
         Ok(Self { directory, folder })
     }
 
-    /// What lies in here will lie in the data directory. The log and the snapshots are this module's.
+    /// The staging directory, whose contents will move to the data directory. This module creates the log and
+    /// the snapshot directory in it.
     pub fn folder(&self) -> &Path {
         &self.folder
     }
 
-    /// Founds the cluster. Its state lies in [`Self::folder`], durably and opened by nobody; the last entry in it
-    /// is of this term. Nobody may have opened what the directory held before either.
+    /// Commits the new cluster. Its state must be in [`Self::folder`], durable and closed, and `term` is the
+    /// term of its last entry. The old data must not be open either.
     ///
     /// # Errors
-    /// The directory's, naming the path.
+    /// An I/O error, which names the path.
     pub fn commit(self, formation: Formation, term: u64) -> io::Result<Founded> {
         let cluster_id = formation.cluster_id;
         self.write_log(formation, term)?;
@@ -83,7 +84,7 @@ impl<'d> Founding<'d> {
         })
     }
 
-    /// A log without an entry, which begins where the state ends. The vote tells openraft that the term is taken.
+    /// Writes an empty log that starts where the state ends. The vote tells openraft that the term is taken.
     fn write_log(&self, formation: Formation, term: u64) -> io::Result<()> {
         let engine = SegmentDisk::within(&self.folder).open()?;
         let leader_id = LeaderId {
@@ -95,24 +96,24 @@ impl<'d> Founding<'d> {
             committed: false,
         };
         save_first_vote(&*engine, &vote)?;
-        // Whoever founds hears of a failed sync by the error, and what was prepared is given up.
+        // A failed sync need not exit the process: the caller gets the error, and the staged files are
+        // discarded.
         IdentityStore::new(engine, OnFatal::new(|_| {})).save(&Identity::Member(formation))
     }
 }
 
 impl Drop for Founding<'_> {
     fn drop(&mut self) {
-        // Once it was committed there is none. What else stays is removed at the next start.
+        // After a commit the directory does not exist. Leftovers are removed at the next start.
         let _ = fs::remove_dir_all(&self.folder);
     }
 }
 
-/// Puts a cluster that was prepared wholly in the place of what the directory holds, and removes what was only
-/// begun. To be called before anything in the directory is opened. Returns what was founded, if there was
-/// something to finish.
+/// Moves a committed staging directory into place, and removes an uncommitted one. Call it before opening
+/// anything in the data directory. Returns the new cluster, if there was one to finish.
 ///
 /// # Errors
-/// The directory's, naming the path.
+/// An I/O error, which names the path.
 pub fn finish_founding(directory: &DirectoryLock) -> io::Result<Option<Founded>> {
     let data_dir = directory.path();
     let mut prepared = None;
@@ -134,7 +135,7 @@ pub fn finish_founding(directory: &DirectoryLock) -> io::Result<Option<Founded>>
         let place = data_dir.join(&name);
         if place.try_exists()? {
             fs::rename(&place, aside.join(&name)).map_err(named(&place))?;
-            // Where it came to lie first: a power cut must not take both names.
+            // Sync the destination first, so that a power cut cannot lose both directory entries.
             sync(&aside)?;
             sync(data_dir)?;
         }
@@ -143,7 +144,7 @@ pub fn finish_founding(directory: &DirectoryLock) -> io::Result<Option<Founded>>
         sync(&prepared)?;
     }
     fs::remove_dir(&prepared).map_err(named(&prepared))?;
-    // Only an empty one can be removed so.
+    // This succeeds only if the directory is empty.
     let was_empty = fs::remove_dir(&aside).is_ok();
     sync(data_dir)?;
     Ok(Some(Founded {
@@ -190,7 +191,7 @@ mod tests {
         }
     }
 
-    /// A directory with a state and an open log of another cluster in it, and who it says it is.
+    /// A data directory with the state, log and identity of another cluster.
     fn used() -> tempfile::TempDir {
         let directory = tempfile::tempdir().unwrap();
         fs::create_dir(directory.path().join("state")).unwrap();
@@ -239,7 +240,7 @@ mod tests {
         let directory = used();
         let lock = DirectoryLock::take(directory.path()).unwrap();
         drop(prepare(&lock));
-        // As after a crash.
+        // Simulates a crash.
         std::mem::forget(prepare(&lock));
         assert!(finish_founding(&lock).unwrap().is_none());
         // The state, the log and the lock.
@@ -289,7 +290,7 @@ mod tests {
         let lock = DirectoryLock::take(directory.path()).unwrap();
         let founded = prepare(&lock).commit(formation(), 3).unwrap();
         assert!(founded.set_aside.is_none());
-        // With the snapshots.
+        // Including the snapshot directory.
         assert_eq!(names_in(directory.path()).unwrap().len(), 4);
     }
 }

@@ -1,6 +1,8 @@
-//! An empty directory looks for its cluster: it forms one if it may, and else waits to be let in. Only
-//! the leader lets it in, which any member names; members are asked in turn, because one may have been
-//! removed, or be cut off from the leader, and not know it.
+//! Cluster discovery for a node with an empty data directory: it bootstraps a cluster if it may, and
+//! otherwise asks to join.
+//!
+//! Only the leader admits nodes, and any member can redirect to it. Members are tried in turn, because one
+//! may have been removed or partitioned without knowing it.
 
 use super::{
     Configured, OwnIdentity, PAUSE, STEP_DEADLINE, ask, bootstrap,
@@ -15,12 +17,12 @@ use crate::{
 use futures::future::join_all;
 use std::{io, sync::Arc, time::Duration};
 
-/// For being let in: an id has to go through the log.
+/// The timeout of a join request, which has to commit a new Raft ID.
 const JOIN_DEADLINE: Duration = Duration::from_secs(30);
-/// Between two refused attempts to join.
+/// The pause after a rejected join request.
 const JOIN_PAUSE: Duration = Duration::from_secs(2);
 
-/// Returns once the directory is no longer empty. `say` hears what it waits for.
+/// Returns once the directory has an identity. `say` is called with what the node is waiting for.
 pub(crate) async fn find_cluster(
     own: &OwnIdentity,
     transport: &Arc<Transport>,
@@ -30,8 +32,8 @@ pub(crate) async fn find_cluster(
     let mut refusals: usize = 0;
     loop {
         let prospect = look_around(own, transport).await;
-        // Who says that a cluster is formed may speak of the one that this node accepted meanwhile: it has an id
-        // there, and to ask for another would leave a member that nobody is.
+        // The cluster that peers report may be one that this node has accepted in the meantime. It then has
+        // an ID there, and asking for another would leave an orphaned member.
         if own.present() != Identity::Empty {
             return Ok(());
         }
@@ -70,7 +72,7 @@ pub(crate) async fn find_cluster(
 enum Prospect {
     /// Every configured node is empty, and this is the first of them.
     Formable,
-    /// These nodes, of which there is one at least, belong to a formed cluster.
+    /// These nodes (at least one) belong to an existing cluster.
     Members(Vec<(String, String)>),
     /// Nothing can be done now.
     Wait(String),
@@ -143,7 +145,7 @@ async fn look_around(own: &OwnIdentity, transport: &Arc<Transport>) -> Prospect 
     }
 }
 
-/// Takes the Raft id that this node's first directory had, as though its disk were not empty.
+/// A planted fault: reuses this node's first Raft ID although its disk is empty.
 #[cfg(feature = "planted-faults")]
 async fn take_first_id_again(own: &OwnIdentity, cluster_id: ClusterId) -> Prospect {
     let configured = &own.configured;
@@ -208,7 +210,7 @@ fn formation_of(configured: &Configured, grant: JoinGrant) -> Formation {
         cluster_name: configured.cluster_name.clone(),
         node_name: configured.node_name.clone(),
         raft_id: grant.raft_id,
-        // A predecessor of the same name may still be a member: the newest incarnation counts.
+        // A predecessor of the same name may still be a member. The newest incarnation wins.
         members: grant
             .members
             .into_iter()

@@ -1,41 +1,42 @@
-//! What nodes say to one another before, and in order to, belong to one cluster.
+//! The messages that nodes exchange to bootstrap or join a cluster.
 
 use crate::identity::{ClusterId, NodeRecord, RaftId};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// A step of formation. Numbers are part of the format: only append.
+/// A bootstrap or join request. The variant order is part of the format: only append.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub enum FormationRequest {
-    /// How do you stand?
+    /// Asks for the node's [`Standing`].
     Inquire,
-    /// Will you be part of this cluster?
+    /// Asks the node to accept a new cluster.
     Propose(Proposal),
-    /// A node with an empty directory asks to be let in.
+    /// A node with an empty directory asks to join.
     Join,
 }
 
-/// The answer to a [`FormationRequest`]. Numbers are part of the format: only append.
+/// The response to a [`FormationRequest`]. The variant order is part of the format: only append.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub enum FormationAnswer {
-    /// To an inquiry.
+    /// The response to an inquiry.
     Standing(Standing),
     /// The proposal is stored durably.
     Accepted,
-    /// Let in.
+    /// The node may join.
     Granted(JoinGrant),
-    /// Not now, or never; the reason is for people.
+    /// Rejected, temporarily or permanently, with a human-readable reason.
     Refused(String),
-    /// Nobody is let in here: ask this node, which leads.
+    /// A redirect to the leader.
     AskLeader(NodeRecord),
 }
 
-/// Why a node that asks to join is not let in here.
+/// Why this node does not grant a join request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum JoinRefusal {
-    /// This node leads, and lets in whoever proves a name to it.
+    /// Only the leader grants joins, and the joining node must authenticate to it directly.
     AskLeader(NodeRecord),
-    /// Not now, or never; the reason is for people. The node asks again every few seconds.
+    /// Rejected, temporarily or permanently, with a human-readable reason. The node retries every few
+    /// seconds.
     Because(String),
 }
 
@@ -51,21 +52,21 @@ impl From<&str> for JoinRefusal {
     }
 }
 
-/// How a node stands.
+/// Whether a node belongs to a cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Standing {
     /// Its directory is empty.
     Empty,
-    /// It accepted this cluster, which it does not know to be formed.
+    /// It accepted this cluster's proposal, but does not know whether the bootstrap completed.
     Accepted(ClusterId),
-    /// It belongs to this cluster, which is formed.
+    /// It is a member of this bootstrapped cluster.
     Formed(ClusterId),
-    /// Its data was set aside, because its disk was reverted; it waits to be let into this cluster
-    /// again, and forms no other.
+    /// It set its data aside because its disk was reverted. It waits to rejoin this cluster, and bootstraps
+    /// no other.
     SetAside(ClusterId),
 }
 
-/// What the first configured node proposes to all others.
+/// The new cluster that the first configured node proposes to the others.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Proposal {
     /// The cluster's new, random id.
@@ -74,19 +75,18 @@ pub struct Proposal {
     pub cluster_name: String,
     /// Every member.
     pub members: BTreeMap<RaftId, NodeRecord>,
-    /// Whether the cluster is one for development.
+    /// Whether this is a development cluster.
     pub dev: bool,
 }
 
-/// What a node that joins needs to know.
+/// The leader's response to a successful join request.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JoinGrant {
-    /// The cluster.
     pub cluster_id: ClusterId,
-    /// The id that was given out for this directory, and never to another.
+    /// The new Raft ID of the joining node's directory. It is never reused.
     pub raft_id: RaftId,
-    /// The members that are known where it was granted.
+    /// The members, as the leader knows them.
     pub members: BTreeMap<RaftId, NodeRecord>,
-    /// Whether the cluster is one for development.
+    /// Whether this is a development cluster.
     pub dev: bool,
 }

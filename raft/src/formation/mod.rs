@@ -1,14 +1,16 @@
-//! How a data directory becomes part of a cluster, exactly once.
+//! Cluster formation: how a data directory gets its cluster and Raft ID, exactly once.
 //!
-//! A directory is an incarnation: it gets one Raft id, durably, and never another. Two ways lead
-//! there. When every configured node is empty, the first one proposes a cluster; each node syncs its
-//! acceptance, and only when all have accepted does that one node initialise (bootstrap). Otherwise
-//! the node asks a member to be let in, gets an id through the log, and starts as a learner
-//! (joining). openraft is started only on a directory that has its id. A third way is an operator's: one
-//! node founds a cluster on a state that is there already (founding).
+//! A directory is an incarnation: it durably gets one Raft ID and never another. openraft starts only after
+//! that. There are three ways:
 //!
-//! Every step may be repeated after a crash: the proposal is the same as long as its proposer's disk
-//! lasts, and a proposer that lost its disk cannot propose again while another node remembers.
+//! - `bootstrap`: if every configured node is empty, the first one proposes a cluster. Each node syncs its
+//!   acceptance, and the proposer initializes Raft only when all have accepted.
+//! - `joining`: otherwise the node asks to join, gets an ID through the log, and starts as a learner.
+//! - `founding`: an operator creates a single-node cluster from an existing state.
+//!
+//! Every step can be repeated after a crash. The proposal stays the same as long as the proposer's disk
+//! lasts, and a proposer that lost its disk cannot propose again while another node remembers the first
+//! proposal.
 
 mod bootstrap;
 pub(crate) mod directory;
@@ -34,12 +36,12 @@ use messages::{FormationAnswer, FormationRequest};
 use std::{sync::Arc, time::Duration};
 use tokio::time::Instant;
 
-/// For a step that the other node answers from its own disk.
+/// The timeout of a request that the other node answers from its own disk.
 const STEP_DEADLINE: Duration = Duration::from_secs(5);
-/// Between two rounds while nothing can be done.
+/// The pause between attempts while there is nothing to do.
 const PAUSE: Duration = Duration::from_millis(200);
 
-/// Asks one configured node, whichever incarnation of it is there.
+/// Sends a request to a configured node, whatever its current incarnation is.
 async fn ask(
     transport: &Arc<Transport>,
     (name, address): &(String, String),
@@ -54,7 +56,7 @@ async fn ask(
     ask_node(transport, &target, request, deadline).await
 }
 
-/// Asks one node.
+/// Sends a formation request to one node.
 pub(crate) async fn ask_node(
     transport: &Arc<Transport>,
     target: &Target,

@@ -1,4 +1,4 @@
-//! Who this node's data directory is, and how it takes a step towards being part of a cluster.
+//! The identity of this node's data directory, with durable updates and change notifications.
 
 use super::directory::set_aside_from;
 use crate::{
@@ -19,31 +19,31 @@ use tokio::sync::watch;
 
 /// A data directory's identity.
 pub(crate) struct OwnIdentity {
-    /// What the configuration says of its cluster.
+    /// The cluster settings from the configuration.
     pub configured: Configured,
-    /// The cluster whose data was set aside here: the only one that this directory may be part of.
+    /// The cluster whose data was set aside here. The directory may join no other.
     pub set_aside_from: Option<ClusterId>,
-    /// Held while it takes a step.
+    /// Serializes changes of the identity.
     pub forming: tokio::sync::Mutex<()>,
     present: watch::Sender<Identity>,
-    /// Holds the disk open; given up when the node stops.
+    /// Keeps the log open. `None` after the node has stopped.
     store: Mutex<Option<IdentityStore>>,
 }
 
-/// What a node's configuration says of its cluster.
+/// The cluster settings from a node's configuration.
 pub(crate) struct Configured {
     /// The cluster's name.
     pub cluster_name: String,
-    /// This node's.
+    /// This node's name.
     pub node_name: String,
-    /// Every node (this one included) as (name, `host:port`), the first one first.
+    /// All nodes, including this one, as (name, `host:port`). The first one bootstraps the cluster.
     pub nodes: Vec<(String, String)>,
-    /// Marks a cluster that is formed now as one for development.
+    /// Whether a newly bootstrapped cluster is a development cluster.
     pub dev: bool,
 }
 
 impl OwnIdentity {
-    /// Reads it, and refuses the disk of another cluster or node. Blocks on the disk.
+    /// Loads the identity, and rejects the disk of another cluster or node. Does blocking I/O.
     pub fn open(
         configured: Configured,
         data_dir: &Path,
@@ -61,12 +61,12 @@ impl OwnIdentity {
         })
     }
 
-    /// What it is now.
+    /// Returns the current identity.
     pub fn present(&self) -> Identity {
         self.present.borrow().clone()
     }
 
-    /// The cluster and the Raft id with which it takes part, once it may.
+    /// The cluster ID and Raft ID, if the node may take part in Raft.
     pub fn incarnation(&self) -> Option<(ClusterId, RaftId)> {
         match &*self.present.borrow() {
             Identity::Empty | Identity::Reverted { .. } | Identity::Disproved { .. } => None,
@@ -76,15 +76,15 @@ impl OwnIdentity {
         }
     }
 
-    /// Hears of each step.
+    /// Subscribes to changes of the identity.
     pub fn watch(&self) -> watch::Receiver<Identity> {
         self.present.subscribe()
     }
 
-    /// Takes a step, durably.
+    /// Durably replaces the identity.
     ///
     /// # Errors
-    /// Also when the node has stopped.
+    /// An I/O error, or the node has stopped.
     pub async fn step(&self, next: Identity) -> io::Result<()> {
         let store = self.locked_store().clone();
         let store =
@@ -95,7 +95,7 @@ impl OwnIdentity {
         Ok(())
     }
 
-    /// Lets go of the disk.
+    /// Releases the log.
     pub fn close(&self) {
         self.locked_store().take();
     }

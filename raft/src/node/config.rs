@@ -1,4 +1,4 @@
-//! openraft's configuration: every option is set on purpose.
+//! Builds openraft's configuration. Every option is set explicitly.
 
 use super::{
     distance::NEAR_ELECTION_TIMEOUT,
@@ -7,12 +7,12 @@ use super::{
 use openraft::{Config, SnapshotPolicy, StepDownPolicy};
 use std::sync::Arc;
 
-/// The options that openraft runs with.
+/// Returns the options that openraft runs with.
 ///
-/// A follower stands for election when it has heard nothing for the lease (twice the election
-/// time-out) and its own random time-out (one to two times) after that: three to four times the
-/// configured time-out. With 150 ms a killed leader is replaced after 450 to 600 ms. All of these are times of
-/// openraft's clock, which is slower where nodes are far apart ([`crate::runtime::Pace`]).
+/// A follower starts an election after it has heard nothing for the lease (twice the election timeout) plus
+/// its own random timeout (one to two times), so after three to four times the configured timeout. With 150
+/// ms, a killed leader is replaced after 450 to 600 ms. All these are times on openraft's clock, which runs
+/// slower if the nodes are far apart ([`crate::runtime::Pace`]).
 pub(super) fn raft_config(options: &RaftOptions) -> Result<Arc<Config>, StartError> {
     let election_timeout = options.election_timeout.unwrap_or(NEAR_ELECTION_TIMEOUT);
     let election_ms = election_timeout.as_millis() as u64;
@@ -24,56 +24,57 @@ pub(super) fn raft_config(options: &RaftOptions) -> Result<Arc<Config>, StartErr
         cluster_name: options.cluster_name.clone(),
         election_timeout_min: election_ms,
         election_timeout_max: election_ms * 2,
-        // Six in a lease: one lost or late heartbeat deposes nobody.
+        // Six heartbeats per lease, so that one lost or late heartbeat causes no election.
         heartbeat_interval: (election_ms / 3).max(1),
-        // None is left out: reads rely on them, and they are cheap beside an append.
+        // Never skip a heartbeat: reads rely on them, and they are cheap compared with an append.
         heartbeat_min_interval: Some(0),
-        // For one step of a snapshot (a chunk, or a sign that installing goes on), not for the whole.
+        // Applies to each step of a transfer (a chunk, or a progress report of the installation), not to the
+        // whole.
         install_snapshot_timeout: 60_000,
-        // Without meaning in this version: `install_snapshot_timeout` counts.
+        // Unused by this version of openraft, which uses `install_snapshot_timeout`.
         send_snapshot_timeout: 0,
-        // Bytes bound an append (the log's reader); this only bounds its head.
+        // The log reader limits an append in bytes; this only limits the number of entries.
         max_payload_entries: 4096,
-        // As above, for one write of the follower's log.
+        // Likewise for one write to the follower's log.
         max_append_entries: Some(4096),
-        // A follower is sent a snapshot only when what it needs was purged. Purging is ours, by
-        // bytes, and looks at who is being caught up.
+        // Send a snapshot only if the entries that a follower needs were purged. This crate purges by bytes,
+        // and considers followers that are catching up.
         replication_lag_threshold: u64::MAX,
         // Snapshots are triggered by bytes of log and time (`storage::snapshot_policy`).
         snapshot_policy: SnapshotPolicy::Never,
-        // A recommendation to the network, which has its own.
+        // Only a hint to the transport, which has its own chunk size.
         snapshot_max_chunk_size: crate::transport::sending_snapshot::CHUNK_BYTES as u64,
         // Never purge by count: `storage::snapshot_policy` purges by bytes.
         max_in_snapshot_log_to_keep: u64::MAX,
         purge_batch_size: 1,
-        // Proposals are bounded in bytes before they come here; these only bound their number.
+        // Proposals are limited in bytes before they get here; these only limit their number.
         api_channel_size: Some(4096),
         api_batch_capacity: 1024,
-        // Whatever waits is taken at once; nobody waits for company.
+        // Take whatever is queued immediately, without waiting to fill a batch.
         api_batch_linger_ms: 0,
         notification_channel_size: Some(65_536),
         state_machine_channel_size: Some(1024),
         // Only used with a feature that is off.
         log_stage_capacity: None,
-        // Followers write while the leader syncs: that is what makes a commit one round.
+        // Followers write while the leader syncs, so a commit takes one round trip.
         broadcast_submitted_on_append: Some(true),
         enable_tick: true,
         enable_heartbeat: true,
         enable_elect: true,
-        // A leader that removed itself hands over as soon as its followers could hear of it.
+        // A leader that removed itself steps down once its followers have had time to learn of it.
         removed_leader_step_down: StepDownPolicy::After(election_ms),
-        // A leader without a quorum falls silent for so long, so that followers that it still
-        // reaches elect another; the smallest value that is allowed.
+        // A leader without a quorum stays silent for this long, so that followers it still reaches elect a
+        // new one. This is the smallest value allowed.
         quorum_loss_probe_interval: Some(election_ms * 4),
-        // A node that cannot win does not disturb.
+        // A node that cannot win an election does not disrupt the cluster.
         enable_pre_vote: Some(true),
-        // The network gives its own, jittered.
+        // Unused: the transport supplies its own backoff, with jitter.
         backoff: "20ms 40ms ...1s".to_owned(),
-        // A target of a transfer is contacted at once.
+        // Contact the target of a leadership transfer immediately.
         reset_backoff_on_transfer_leader: Some(true),
-        // A log that lost what it acknowledged is never filled up again under the same id.
+        // A log that lost acknowledged entries is never refilled under the same Raft ID.
         allow_log_reversion: Some(false),
-        // A restarted leader is elected again or is none.
+        // A restarted leader must win a new election.
         enable_leader_restore: Some(false),
     };
     config
@@ -95,7 +96,7 @@ mod tests {
     };
     use std::path::PathBuf;
 
-    /// Where openraft's own default would be another, or means "off".
+    /// Covers the options whose openraft default differs or means "off".
     #[test]
     fn what_safety_rests_on_is_set() {
         let options = RaftOptions {

@@ -1,4 +1,4 @@
-//! What a node is, shared by its facade, its transport and its tasks.
+//! [`Core`], the state of a node that its public handle, transport and background tasks share.
 
 use super::{
     Member, Peer, PeerService, RaftStatus, Role,
@@ -44,45 +44,44 @@ use std::{
 };
 use tokio::{sync::watch, time::Instant};
 
-/// A voter that was not heard for so many election time-outs does not count as one with space.
+/// A voter that has been silent for this many election timeouts does not count as having disk space.
 const SILENT_ELECTION_TIMEOUTS: u32 = 8;
 
 /// A node's shared state.
 pub(crate) struct Core {
-    /// As it was started.
     pub options: RaftOptions,
-    /// Who the data directory is.
+    /// The data directory's identity.
     pub identity: OwnIdentity,
-    /// Held while the membership is changed: one change at a time.
+    /// Serializes membership changes.
     pub changing: tokio::sync::Mutex<()>,
-    /// What is published.
+    /// The published status.
     pub status: watch::Sender<RaftStatus>,
-    /// What is applied here, told at once: the status follows a little later.
+    /// The applied index. It is updated immediately, whereas the status lags slightly.
     pub applied_index: watch::Receiver<Option<u64>>,
-    /// Whether it may stand for election.
+    /// Whether this node may stand for election.
     pub may_lead: AtomicBool,
-    /// Free space.
+    /// Admits entries according to the free disk space.
     pub space: SpaceGate,
-    /// How often a member found a snapshot of this node's state to be bad.
+    /// How often a member rejected this node's snapshot as invalid.
     pub doubts: watch::Sender<u64>,
-    /// How far the other members are.
+    /// The round-trip times to the other members.
     pub distances: Distances,
     /// The clock that openraft reads.
     pub pace: Pace,
     probe: Arc<dyn SpaceProbe>,
     raft: watch::Sender<Option<Raft>>,
-    /// Set when the node is asked to stop: it takes part until it has handed over.
+    /// Set when shutdown is requested. The node keeps participating until it has transferred leadership.
     leaving: AtomicBool,
-    /// Set when it stops.
+    /// Set when the node begins to stop.
     stopping: AtomicBool,
-    /// Set once the directory must take part no more.
+    /// Set once this data directory must not take part in Raft any more.
     withdrawn: AtomicBool,
-    /// What holds the disk open; given up when the node stops.
+    /// Keeps the storage open. `None` after the node has stopped.
     opened: Mutex<Option<Opened>>,
     peer_space: PeerSpace,
 }
 
-/// What a running node holds on to.
+/// The open storage, state machine and peer service of a running node.
 #[derive(Clone)]
 pub(crate) struct Opened {
     pub engine: Arc<dyn LogEngine>,
@@ -121,29 +120,30 @@ impl Core {
         })
     }
 
-    /// The election time-out in force: the operator's, or what the other members' distance asks for.
+    /// The effective election timeout: as configured, or derived from the round-trip times.
     pub fn election_timeout(&self) -> Duration {
         let set = self.options.election_timeout;
         set.unwrap_or_else(|| self.pace.stretch(NEAR_ELECTION_TIMEOUT))
     }
 
-    /// Whether its cluster was marked as one for development when it was made.
+    /// Whether the cluster was bootstrapped as a development cluster.
     pub fn dev(&self) -> bool {
         self.identity.present().formation().is_some_and(|of| of.dev)
     }
 
-    /// openraft, once it runs.
+    /// Returns the openraft handle, if Raft is running.
     pub fn running(&self) -> Option<Raft> {
         self.raft.borrow().clone()
     }
 
-    /// Publishes openraft, for as long as the node takes part.
+    /// Publishes the openraft handle.
     ///
     /// # Errors
-    /// It halted, withdrew or began to stop meanwhile; openraft is to be stopped.
+    /// The node has halted, withdrawn or begun to stop in the meantime. The caller must shut openraft down.
     pub fn set_running(&self, raft: &Raft) -> io::Result<()> {
         self.raft.send_replace(Some(raft.clone()));
-        // Looked at only now: whoever halts or stops the node looks for openraft after it has said so.
+        // Check only after publishing: code that halts or stops the node sets its flag first, and then looks
+        // for the handle.
         let halted = self.status.borrow().halted.is_some();
         if halted || self.is_withdrawn() || self.is_stopping() {
             return Err(io::Error::other("it takes part no more"));
@@ -151,8 +151,9 @@ impl Core {
         Ok(())
     }
 
-    /// Takes part no more, at once: no vote, append or snapshot is answered, and openraft stops. The
-    /// caller marks the directory, which takes a while, and halts. False: another does so already.
+    /// Withdraws from Raft immediately: openraft stops, and no vote, append or snapshot is answered. The
+    /// caller then marks the directory, which takes a while, and halts the node. Returns false if it had
+    /// already withdrawn.
     pub fn withdraw(&self) -> bool {
         if self.withdrawn.swap(true, Ordering::SeqCst) {
             return false;
@@ -161,28 +162,29 @@ impl Core {
         true
     }
 
-    /// Whether the directory must take part no more; whoever found it halts the node.
+    /// Whether the node has withdrawn from Raft. The caller of [`Self::withdraw`] halts it.
     pub fn is_withdrawn(&self) -> bool {
         self.withdrawn.load(Ordering::SeqCst)
     }
 
-    /// The store and the service.
+    /// Returns the storage, state machine and peer service.
     ///
     /// # Errors
-    /// When the node has stopped.
+    /// The node has stopped.
     pub fn opened(&self) -> io::Result<Opened> {
         self.locked_opened()
             .clone()
             .ok_or_else(|| io::Error::new(io::ErrorKind::NotConnected, "the node has stopped"))
     }
 
-    /// Lets go of the service and of the disk. The last user of what remains closes the disk.
+    /// Releases the peer service and the storage. The log is closed when the last handle to the returned
+    /// engine is dropped.
     pub fn close(&self) -> Option<Arc<dyn LogEngine>> {
         self.identity.close();
         self.locked_opened().take().map(|opened| opened.engine)
     }
 
-    /// From here on it does not take office: it is about to stop.
+    /// Stops standing for election, because the node is about to shut down.
     pub fn leave(&self) {
         self.leaving.store(true, Ordering::Release);
         if let Some(raft) = self.running() {
@@ -190,7 +192,7 @@ impl Core {
         }
     }
 
-    /// Takes openraft away from everybody, so that whoever stops it is the only one who has it.
+    /// Unpublishes and returns the openraft handle, so that no new calls reach it while it shuts down.
     pub fn retire_raft(&self) -> Option<Raft> {
         self.status.send_modify(|status| {
             status.role = Role::Learner;
@@ -199,30 +201,30 @@ impl Core {
         self.raft.send_replace(None)
     }
 
-    /// Waits until openraft is nobody's any more.
+    /// Waits until the openraft handle is unpublished.
     pub async fn retired(&self) {
-        // The sender lives as long as this.
+        // The sender lives as long as `self`.
         let _ = self.raft.subscribe().wait_for(Option::is_none).await;
     }
 
-    /// From here on it is no news that something ends: nothing halts the node any more.
+    /// Marks the node as stopping. From now on, a task that ends does not halt it.
     pub fn begin_to_stop(&self) {
         self.stopping.store(true, Ordering::Release);
     }
 
-    /// Whether Raft may be ending.
+    /// Whether Raft may be shutting down.
     pub fn is_stopping(&self) -> bool {
         self.stopping.load(Ordering::Acquire)
     }
 
-    /// Runs one of the node's tasks; a panic in it halts the node, which would else go on without.
+    /// Runs a background task. A panic halts the node, which would otherwise keep running without the task.
     pub async fn supervise(self: Arc<Self>, what: &'static str, task: impl Future<Output = ()>) {
         if AssertUnwindSafe(task).catch_unwind().await.is_err() {
             self.halt(format!("the task that {what} panicked"));
         }
     }
 
-    /// Stops taking part for good. The first reason stays.
+    /// Halts the node permanently. Only the first reason is recorded.
     pub fn halt(&self, reason: String) {
         if self.is_stopping() {
             return;
@@ -240,7 +242,7 @@ impl Core {
         }
     }
 
-    /// What is known of a member: by the membership, or before one is known by the formation.
+    /// Looks up a member in the Raft membership, falling back to the members known at formation.
     pub fn member(&self, raft_id: RaftId) -> Option<NodeRecord> {
         if let Some(member) = self.status.borrow().members.get(&raft_id) {
             return Some(member.record.clone());
@@ -249,22 +251,22 @@ impl Core {
         formation::records(identity.formation()?).remove(&raft_id)
     }
 
-    /// Whether a member's disk was last heard to be below its reserve, if it was heard.
+    /// Whether a member last reported its disk as below the reserve; `None` if it never reported.
     pub fn peer_is_below_reserve(&self, peer: RaftId) -> Option<bool> {
         self.peer_space.is_below_reserve(peer)
     }
 
-    /// When a member last answered a heartbeat, also later than Raft waits for it.
+    /// When a member last responded to a heartbeat, even if that was after Raft's timeout.
     pub fn last_heard(&self, peer: RaftId) -> Option<Instant> {
         self.peer_space.last_heard(peer)
     }
 
-    /// Whether a voter's disk was heard to have space, no longer ago than this.
+    /// Whether a voter reported within `within` that its disk has space.
     pub fn peer_has_space(&self, peer: RaftId, within: Duration) -> bool {
         self.peer_space.has_space(peer, within, Instant::now())
     }
 
-    /// Whether more may be proposed here than what frees space.
+    /// Whether ordinary proposals are accepted, and not just those that free space.
     pub fn takes_ordinary_entries(&self) -> bool {
         let has_space = self.space.level() == SpaceLevel::Enough;
         let status = self.status.borrow();
@@ -282,12 +284,12 @@ impl Core {
             .majorities_have_space(&leader, silence, Instant::now())
     }
 
-    /// Whether this may be proposed here, as far as space goes.
+    /// Whether there is enough disk space for this proposal.
     pub fn admits_proposal(&self, payload: &Bytes) -> bool {
         if self.takes_ordinary_entries() {
             return true;
         }
-        // Looked into only now: telling what frees space takes decoding it.
+        // Classify only when space is short, because it requires decoding the payload.
         match (self.options.classify)(payload) {
             EntryClass::Relieving => self.space.admits(EntryClass::Relieving),
             EntryClass::Ordinary => {
@@ -307,8 +309,8 @@ impl Core {
         self.opened.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Whether a node of this name is a member, as far as this disk knows, or configured here: an old
-    /// disk does not know members that came since.
+    /// Whether a node of this name is a known member or is configured. The configuration is included because
+    /// an old disk does not know members that joined later.
     fn knows(&self, name: &str) -> bool {
         let identity = self.identity.present();
         let status = self.status.borrow();
@@ -400,7 +402,7 @@ impl Host for Core {
     fn form(self: Arc<Self>, from: Peer, request: FormationRequest) -> BoxFuture<'static, FormationAnswer> {
         Box::pin(async move {
             match request {
-                // Whoever counts on this node must not.
+                // The asking node must not count this one towards a quorum.
                 FormationRequest::Inquire if self.is_withdrawn() || self.status.borrow().halted.is_some() => {
                     FormationAnswer::Refused("this node is about to halt".into())
                 }
@@ -444,7 +446,7 @@ impl Host for Core {
              at the next start, and the node joins again as a new incarnation",
             by.name
         );
-        // Nobody gets a vote of this disk any more, however long it takes to mark it.
+        // Withdraw first, so that this disk casts no vote while it is being marked.
         if self.incarnation().is_none() || !self.withdraw() {
             return Ok(());
         }
@@ -492,7 +494,7 @@ impl Host for Core {
         if self.space.level() == SpaceLevel::Enough {
             return true;
         }
-        // A new leader feels its way through what is here already; that takes no space.
+        // A new leader probes with entries that are already in the log, and those need no space.
         let Ok(opened) = self.opened() else { return false };
         let new = append
             .entries
@@ -589,7 +591,7 @@ mod tests {
         };
         let believed = Arc::clone(core).reverted(&lone::peer(), acknowledged);
         believed.expect("a configured node is believed");
-        // Nothing else had its turn yet: nothing is marked.
+        // No other task has run yet, so the disk is not marked.
         assert!(matches!(node.stored_identity(), Identity::Member(_)));
         assert!(core.raft().is_none(), "it votes until it is marked");
         let halted = status.wait_for(|status| status.halted.is_some());

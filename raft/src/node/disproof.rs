@@ -1,9 +1,10 @@
-//! What becomes of a node whose state is not what it must be. It withdraws at once and halts, and its
-//! directory is marked, so that no later start serves or votes with it.
+//! Halts a node whose state is corrupt or has diverged ("disproved"). The node withdraws from Raft
+//! immediately, and its directory is marked so that it cannot serve or vote after a restart.
 //!
-//! Invariant: marks alone never cost the cluster its quorum. A majority that has another state is one
-//! without this node. What a node found by itself it marks only while enough other voters take part;
-//! of nodes that ask one another at the same moment each has withdrawn before, and is not counted.
+//! Invariant: markers alone never cost the cluster its quorum. If a majority has a different state, that
+//! majority exists without this node. If only this node saw the problem, it sets the marker only if the other
+//! participating voters are a quorum. Nodes that check concurrently have each withdrawn first, so they do not
+//! count each other.
 
 use super::{RaftStatus, core::Core};
 use crate::{
@@ -21,12 +22,13 @@ use openraft::AsyncRuntime;
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use tokio::time::{Instant, sleep};
 
-/// For another voter to say how it stands. A link that broke, or has not been made yet, is tried again within it.
+/// How long to wait for another voter's response, including retries of the connection.
 const ANSWER_DEADLINE: Duration = Duration::from_secs(5);
-/// Between two tries.
+/// The pause between retries.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// Halts a node whose state was disproved. Goes on by itself; what is returned only tells of its end.
+/// Halts a node whose state was disproved. The work runs in its own task; the returned future only waits for
+/// it.
 pub(super) fn halt_for_good(
     core: &Arc<Core>,
     transport: &Arc<Transport>,
@@ -69,7 +71,7 @@ async fn mark(core: &Core, reason: String, by: Evidence) {
     }
 }
 
-/// Why the cluster cannot do without this node, and what is to be done then; `None` if it can.
+/// If the cluster cannot do without this node, returns the reason and advice for the operator.
 async fn missed(core: &Arc<Core>, transport: &Arc<Transport>) -> Option<&'static str> {
     let status = core.status.borrow().clone();
     let own = status.raft_id?;
@@ -92,13 +94,13 @@ async fn missed(core: &Arc<Core>, transport: &Arc<Transport>) -> Option<&'static
     )
 }
 
-/// Whether these voters are a majority of each set.
+/// Whether `others` are a majority of each voter set.
 fn suffice(voter_sets: &[BTreeSet<RaftId>], others: &BTreeSet<RaftId>) -> bool {
     let mut sets = voter_sets.iter();
     sets.all(|voters| voters.intersection(others).count() > voters.len() / 2)
 }
 
-/// The voter, if it takes part.
+/// Returns the voter if it responds as a participating member of this cluster.
 async fn takes_part(
     core: &Core,
     transport: &Arc<Transport>,

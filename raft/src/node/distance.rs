@@ -1,10 +1,9 @@
-//! How far the other members are, and what follows for openraft's times.
+//! Measures the round-trip time to the other members, and adapts the election timeout to it.
 //!
-//! Each node asks each other one something that it answers at once, without Raft or the disk, and takes the
-//! time. The farthest voter decides the election time-out, and with it how slowly openraft's clock runs
-//! ([`Pace`]): whoever leads, and whoever is left after a failure, its heartbeats and votes have to come back
-//! from there. Learners decide nothing, and are only measured. All nodes of a cluster find much the same, and
-//! need not agree. An election time-out that the operator set stays as it is.
+//! Each node times a request that its peers answer without Raft or the disk. The farthest voter determines
+//! the election timeout, and so how slowly openraft's clock runs ([`Pace`]), because after any failure
+//! heartbeats and votes may have to come from there. Learners are measured but have no influence. Nodes reach
+//! similar results and need not agree. A configured election timeout is never changed.
 
 use super::core::Core;
 use crate::{
@@ -21,33 +20,34 @@ use std::{
 };
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
-/// The election time-out of nodes that are near. Their leader's death is noticed after three to four of it.
+/// The election timeout when all nodes are close together. A dead leader is detected after three to four of
+/// these.
 pub(super) const NEAR_ELECTION_TIMEOUT: Duration = Duration::from_millis(150);
 
-/// An election time-out has so many round trips at least, and a heartbeat's deadline a third of them.
+/// The minimum election timeout, in round trips. A heartbeat's deadline is a third of that.
 const ROUND_TRIPS: u32 = 6;
 
-/// What takes longer is no distance but a link that carries less than is sent. It slows down nobody else while
-/// the others can do without it, and counts as this far where they cannot.
+/// A longer round trip indicates an overloaded link, not distance. Such a voter is ignored while the others
+/// form a quorum, and otherwise counts as this far away.
 const FARTHEST: Duration = Duration::from_millis(400);
 
-/// How often a node is asked.
+/// The interval between probes.
 const ASK_EVERY: Duration = Duration::from_millis(500);
 
-/// For one answer.
+/// The timeout of one probe.
 const ANSWER_DEADLINE: Duration = Duration::from_secs(2);
 
-/// The distance is the median of so many round trips, so that neither a pause of a machine nor a connection
-/// that had to be made counts.
+/// The number of samples whose median is used, so that a paused host or a reconnect has no effect.
 const ROUND_TRIPS_KEPT: usize = 5;
 
-/// Whoever was not heard for so long is nowhere.
+/// A member's samples are ignored after it has been silent for this long.
 const FORGOTTEN_AFTER: Duration = Duration::from_secs(30);
 
-/// Whoever was not heard for so long decides nothing with the others. Two answers may be this far apart.
+/// A member that has been silent for this long does not count towards a quorum. Two responses can normally be
+/// this far apart.
 const SILENT_AFTER: Duration = Duration::from_secs(5);
 
-/// What is known of the other members' distances.
+/// Recent round-trip samples for each other member.
 #[derive(Default)]
 pub(crate) struct Distances(Mutex<BTreeMap<RaftId, Measured>>);
 
@@ -57,7 +57,7 @@ struct Measured {
 }
 
 impl Distances {
-    /// The present round trip to each member that answers.
+    /// The median round-trip time to each member that responds.
     pub fn round_trips(&self) -> BTreeMap<RaftId, Duration> {
         let measured = self.lock();
         measured
@@ -66,7 +66,7 @@ impl Distances {
             .collect()
     }
 
-    /// Who answered lately.
+    /// The members that responded recently.
     fn answering(&self) -> BTreeSet<RaftId> {
         let measured = self.lock();
         let answering = measured
@@ -108,7 +108,7 @@ impl Measured {
     }
 }
 
-/// The round trip to the farthest voter that this node needs.
+/// The round-trip time to the farthest voter that this node depends on.
 pub(super) fn to_farthest_voter(core: &Core) -> Duration {
     let identity = core.identity.present();
     let Some(formation) = identity.formation() else {
@@ -123,7 +123,7 @@ pub(super) fn to_farthest_voter(core: &Core) -> Duration {
     farthest(&voter_sets, formation.raft_id, &round_trips, &answering)
 }
 
-/// Each set of voters decides by a majority, this node among them where it votes.
+/// Overloaded voters are ignored if the others, including this node, are a majority of each voter set.
 fn farthest(
     voter_sets: &[BTreeSet<RaftId>],
     this: RaftId,
@@ -146,12 +146,12 @@ fn farthest(
         .map_or(Duration::ZERO, |farthest| FARTHEST.min(*farthest))
 }
 
-/// Measures for as long as the node runs, and lets the times follow unless the operator set them.
+/// Measures round-trip times while the node runs, and adapts the election timeout unless it is configured.
 pub(super) async fn follow(core: Arc<Core>, transport: Arc<Transport>) {
     tokio::join!(measure_all(&core, &transport), follow_voters(&core));
 }
 
-/// A far learner that becomes a voter counts at once.
+/// Recomputes the timeout when the voters change, so that a promoted distant learner counts immediately.
 async fn follow_voters(core: &Core) {
     let mut status = core.status.subscribe();
     let mut voter_sets = Vec::new();
@@ -200,7 +200,7 @@ async fn measure(core: &Core, transport: &Arc<Transport>, raft_id: RaftId, recor
         answer.is_ok().then(|| asked.elapsed())
     };
     let is_new = !core.distances.lock().contains_key(&raft_id);
-    // The first answer waits for the connection.
+    // Discard the first sample, which includes connecting.
     if is_new && ask().await.is_none() {
         return;
     }
@@ -234,12 +234,12 @@ mod tests {
     use crate::node::lone::LoneNode;
     use std::slice;
 
-    /// As node 1 sees the voters 1 to `voters`, others' round trips given in milliseconds.
+    /// The result on node 1 of the voters 1 to `voters`, given the round trips in milliseconds.
     fn farthest_ms(voters: u64, round_trips: &[(u64, u64)]) -> u128 {
         farthest_of_answering_ms(voters, round_trips, &[2, 3, 4, 5])
     }
 
-    /// The same while only these answer.
+    /// Like `farthest_ms`, when only the voters in `answering` respond.
     fn farthest_of_answering_ms(voters: u64, round_trips: &[(u64, u64)], answering: &[u64]) -> u128 {
         let voters = (1..=voters).map(RaftId).collect();
         let round_trips = round_trips
@@ -282,7 +282,7 @@ mod tests {
         assert_eq!(learner, Duration::from_millis(150));
     }
 
-    /// A slower clock of openraft's would stretch it.
+    /// Slowing openraft's clock would stretch the configured timeout.
     #[tokio::test]
     async fn an_election_timeout_that_is_set_stays_on_distant_nodes() {
         let node = LoneNode::start().await;

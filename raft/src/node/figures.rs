@@ -1,7 +1,7 @@
-//! How far the log is, here and at each follower, looked up when somebody scrapes.
+//! Gauges for log indexes, follower lag and round-trip times, sampled at scrape time.
 //!
-//! Invariant: no figure outlives what it is about. What a leader knew of a follower is unknown once another
-//! leads or the follower has left, and shows as such.
+//! Invariant: no gauge keeps a stale value. A follower's gauges become NaN when this node loses leadership or
+//! the follower leaves.
 
 use super::{Member, RaftStatus, Role};
 use crate::{identity::RaftId, metric_definitions as metric};
@@ -11,12 +11,12 @@ use std::{
     time::Duration,
 };
 
-/// Shows a node's figures.
+/// Updates a node's gauges.
 #[derive(Default)]
 pub(super) struct Figures {
-    /// The followers' names that were shown: their series stay for as long as the process runs.
+    /// The followers that have ever been reported. Their series exist until the process exits.
     shown: Mutex<BTreeSet<String>>,
-    /// The same of members whose distance was shown.
+    /// The members whose round-trip time has ever been reported.
     shown_distances: Mutex<BTreeSet<String>>,
 }
 
@@ -64,7 +64,7 @@ impl Figures {
     }
 }
 
-/// Those of a leader, by name: of two incarnations of one node the newer.
+/// The leader's followers by name. If a node has two incarnations, the newer one is used.
 fn followers(status: &RaftStatus) -> BTreeMap<&str, &Member> {
     let leads = status.role == Role::Leader;
     let members = status.members.iter().filter(|_| leads);

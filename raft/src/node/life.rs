@@ -1,4 +1,4 @@
-//! A node's beginning and end: what is opened in which order, the tasks that run, and letting go.
+//! Startup and shutdown of a node: opens the storage, spawns the background tasks, and stops them again.
 
 use super::{
     MembershipError, PeerService, Role,
@@ -48,13 +48,13 @@ use tokio::time::{Instant, timeout};
 
 /// How often free space is measured.
 const MEASURE_SPACE_EVERY: Duration = Duration::from_millis(500);
-/// How often a start says how far it is.
+/// The interval between progress log lines during startup.
 const TELL_EVERY: Duration = Duration::from_secs(1);
-/// For openraft's tasks to end after it has stopped.
+/// How long to wait for openraft's tasks to end after its shutdown.
 const CLOSE_DEADLINE: Duration = Duration::from_secs(10);
-/// So many election time-outs for another node to lead. Without a hand-over it takes about four.
+/// The time allowed for a leadership transfer, in election timeouts. An ordinary election takes about four.
 const HAND_OVER_ELECTION_TIMEOUTS: u32 = 8;
-/// For one try of it: whoever was chosen may have begun to stop.
+/// The time allowed for one attempt, because the chosen voter may be stopping too.
 const TRY_ELECTION_TIMEOUTS: u32 = 3;
 
 /// Opens everything and starts the tasks.
@@ -95,8 +95,8 @@ pub(super) async fn start(
     Ok((core, transport))
 }
 
-/// Hands leadership over before the node stops, if it leads and there is a voter who answers and stays. Without
-/// one, or if it fails, the others elect a leader as after a crash.
+/// Transfers leadership before shutdown, if this node is the leader and another voter responds and is not
+/// stopping. Otherwise, or if the transfer fails, the others hold an election as after a crash.
 pub(super) async fn hand_over(core: &Arc<Core>, transport: &Arc<Transport>, grace: Duration) {
     core.leave();
     let leads = {
@@ -122,7 +122,7 @@ pub(super) async fn hand_over(core: &Arc<Core>, transport: &Arc<Transport>, grac
     }
 }
 
-/// The other voters that answer and are not about to stop themselves, as all are when a cluster is stopped.
+/// The other voters that respond and are not about to stop. When a whole cluster is stopped, there are none.
 async fn staying(core: &Arc<Core>, transport: &Arc<Transport>) -> BTreeSet<RaftId> {
     let status = core.status.borrow().clone();
     let others = status
@@ -148,13 +148,13 @@ async fn staying(core: &Arc<Core>, transport: &Arc<Transport>) -> BTreeSet<RaftI
     join_all(asked).await.into_iter().flatten().collect()
 }
 
-/// Stops the tasks and lets go of the disk.
+/// Stops the tasks and closes the storage.
 pub(super) async fn stop(core: &Arc<Core>, transport: &Arc<Transport>) {
     core.begin_to_stop();
-    // Nobody asks Raft for anything any more, and nothing comes for it, once it ends.
+    // Stop local calls and peer traffic before Raft shuts down.
     let raft = core.retire_raft();
     transport.stop().await;
-    // The second was about to start.
+    // The second call catches a Raft instance that was just starting.
     for raft in [raft, core.retire_raft()].into_iter().flatten() {
         if let Err(error) = raft.shutdown().await {
             tracing::warn!(%error, "Raft ended badly");
@@ -165,8 +165,8 @@ pub(super) async fn stop(core: &Arc<Core>, transport: &Arc<Transport>) {
     }
     let Some(engine) = core.close() else { return };
     engine.stop_reclaiming();
-    // openraft's own tasks end by themselves, a moment after it said that it has. The last handle is
-    // dropped here, so that the disk is closed when this returns.
+    // openraft's tasks end shortly after its shutdown returns. Wait to drop the last handle here, so that the
+    // log is closed when this returns.
     let closed = async {
         while Arc::strong_count(&engine) > 1 {
             tokio::time::sleep(Duration::from_millis(1)).await;
@@ -219,7 +219,7 @@ fn open(
     Ok((identity, applied, opened))
 }
 
-/// Refuses a directory whose parts do not belong together.
+/// Rejects a data directory whose identity, log and state are inconsistent.
 async fn check(identity: &Identity, applied: Option<LogPosition>, mut log: LogStore) -> io::Result<()> {
     let refuse = |reason: String| Err(io::Error::new(io::ErrorKind::InvalidData, reason));
     let log = log.get_log_state().await?;
@@ -249,9 +249,9 @@ async fn check(identity: &Identity, applied: Option<LogPosition>, mut log: LogSt
     Ok(())
 }
 
-/// A crash between installing a snapshot and purging the log leaves a log that ends before the state.
-/// openraft would purge it later; by then other nodes would have been told of the earlier end, which
-/// is less than what this node acknowledged.
+/// Finishes a snapshot installation that crashed before the log was purged, so that the log ends before the
+/// state. openraft would purge it later, but by then this node would have reported a log end below what it
+/// acknowledged.
 async fn take_up_installed(applied: Option<LogPosition>, mut log: LogStore) -> io::Result<()> {
     let end = log.last_log_id().map(|last| last.index);
     match applied {
@@ -260,7 +260,7 @@ async fn take_up_installed(applied: Option<LogPosition>, mut log: LogStore) -> i
     }
 }
 
-/// From an empty directory to a running Raft.
+/// Bootstraps or joins a cluster if necessary, then starts Raft. An error halts the node.
 async fn live(core: Arc<Core>, transport: Arc<Transport>) {
     if let Err(error) = form_and_run(&core, &transport).await
         && !core.is_withdrawn()
@@ -279,7 +279,8 @@ async fn form_and_run(core: &Arc<Core>, transport: &Arc<Transport>) -> io::Resul
         && accepted.proposer
     {
         formation::collect_acceptances(identity, transport, &accepted).await;
-        // From here on a node that lost its disk joins as a new incarnation: nothing is proposed again.
+        // From here on, a node that loses its disk joins as a new incarnation, and the proposal is never
+        // repeated.
         let formed = Formation {
             initialised: true,
             ..accepted
@@ -341,15 +342,15 @@ async fn run(core: &Arc<Core>, transport: &Arc<Transport>, formation: &Formation
         .map_err(io::Error::other)?;
     raft.runtime_config().elect(core.may_lead());
     if let Err(error) = core.set_running(&raft) {
-        // How it ends is no news any more.
+        // The node is already stopping, so a shutdown error does not matter.
         let _ = raft.shutdown().await;
         return Err(error);
     }
     Ok(raft)
 }
 
-/// Waits for openraft's start, which applies what the log has committed and the state lacks. After a crash that
-/// may take seconds: it is said how far it is.
+/// Waits for openraft's startup and logs its progress. Startup replays committed entries into the state,
+/// which can take seconds after a crash.
 async fn telling_progress<T>(
     starting: impl Future<Output = T>,
     log: &LogStore,
@@ -369,7 +370,8 @@ async fn telling_progress<T>(
     }
 }
 
-/// Initialises Raft on the node that proposed the cluster; once, and again after a crash in between.
+/// Initializes Raft on the node that proposed the cluster. It is idempotent, so it can be repeated after a
+/// crash.
 async fn initialise(raft: &Raft, formation: &Formation) -> io::Result<()> {
     if !(formation.proposer && formation.initialised) {
         return Ok(());

@@ -1,4 +1,5 @@
-//! A node by itself, for unit tests: a simulated disk, no network, and a state that takes everything.
+//! A single node for unit tests, with a simulated disk, no network, and a state machine that accepts
+//! everything.
 
 use super::{NodeParts, Peer, PeerService, RaftOptions, core::Core, life, options::StartError};
 use crate::{
@@ -42,14 +43,14 @@ pub(crate) struct LoneNode {
     _directory: TempDir,
 }
 
-/// Its reserves: half of the disk, and a quarter.
+/// Half and a quarter of the simulated disk.
 pub(super) const RESERVES: Reserves = Reserves {
     ordinary_bytes: 1 << 39,
     relieving_bytes: 1 << 38,
 };
 
 impl LoneNode {
-    /// Starts it as a member of a formed cluster that it was the only node of from the beginning.
+    /// Starts the node as the only member of a bootstrapped cluster.
     pub async fn start() -> Self {
         let directory = tempfile::tempdir().expect("a directory");
         let disk = Arc::new(SimulatedDisk::default());
@@ -77,7 +78,7 @@ impl LoneNode {
         }
     }
 
-    /// What its disk says it is.
+    /// Reads the identity from the disk.
     pub fn stored_identity(&self) -> Identity {
         let engine = Arc::new(self.disk.engine());
         IdentityStore::new(engine, OnFatal::new(|_| {}))
@@ -86,7 +87,7 @@ impl LoneNode {
     }
 }
 
-/// Another node of the configuration, which nobody ever reaches.
+/// Another configured node, which is unreachable.
 pub(super) fn peer() -> Peer {
     Peer {
         name: "b".into(),
@@ -134,7 +135,7 @@ fn options(data_dir: PathBuf) -> RaftOptions {
     }
 }
 
-/// How many bytes are free.
+/// A settable number of free bytes.
 pub(crate) struct Free(pub AtomicU64);
 
 impl SpaceProbe for Free {
@@ -143,20 +144,21 @@ impl SpaceProbe for Free {
     }
 }
 
-/// Remembers where it is, in memory.
+/// A state machine that only tracks its applied position, in memory.
 #[derive(Default)]
 pub(crate) struct State {
     applied: Mutex<AppliedState>,
-    /// What applying fails with from now on.
+    /// If set, apply fails with this error.
     pub fails: Mutex<Option<io::ErrorKind>>,
-    /// How many verifications began, run now, and ran at once at most. None ends by itself.
+    /// The number of verifications started, running, and running concurrently at most. Each runs until it is
+    /// canceled.
     pub verifications: AtomicU32,
     pub verifying: AtomicU32,
     pub most_verifying: AtomicU32,
 }
 
 impl State {
-    /// Waits until so many verifications have begun.
+    /// Waits until `count` verifications have started.
     pub async fn until_verifications(&self, count: u32) {
         while self.verifications.load(Ordering::SeqCst) < count {
             tokio::time::sleep(Duration::from_millis(1)).await;
@@ -207,7 +209,7 @@ impl StateMachine for State {
     }
 }
 
-/// Leads nowhere, and nobody comes.
+/// A network on which every dial fails and no connection arrives.
 struct NoNetwork;
 
 impl Network for NoNetwork {

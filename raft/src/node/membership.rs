@@ -1,13 +1,13 @@
-//! Changes of membership and of leadership, on the leader.
+//! Membership changes and leadership transfer, on the leader.
 //!
-//! Each change is decided on one effective membership and proposed only while that is still the one
-//! and this node still leads in the same term. A change after which the voters that answer would be
-//! no quorum, of the old set or of the new, is refused before it is proposed.
+//! Each change is validated against one effective membership, and proposed on the precondition that this
+//! membership and the leader's term are unchanged. It is rejected if the responding voters would not be a
+//! quorum of both the old and the new voter set.
 //!
-//! A change of voters has two steps (Raft dissertation, section 4.3): a joint membership, in which the
-//! old voters and the new ones both decide, and then the new one alone. Whoever proposed the first
-//! step proposes the second; if its leadership ended in between, the next leader finishes what it
-//! finds, before anything else is changed. Else a voter that is gone for good would go on counting.
+//! Changing the voters uses joint consensus (Raft dissertation, section 4.3): first the old and new voters
+//! decide together, then the new ones alone. If the leader changes between the two steps, the next leader
+//! finishes the change before any other. Otherwise a voter that is permanently gone would keep counting
+//! towards the quorum.
 
 use super::{Member, MembershipChange, MembershipError, RaftStatus, Role, core::Core};
 use crate::{
@@ -28,12 +28,12 @@ use std::{
 };
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-/// A learner that is so many entries behind, or fewer, has caught up.
+/// A learner counts as caught up if it is at most this many entries behind.
 const CAUGHT_UP_ENTRIES: u64 = 256;
 
 type Changes = ChangeMembers<u64, crate::identity::NodeRecord>;
 
-/// Applies one change and waits until it is committed. `core.changing` is to be held.
+/// Applies one change and waits until it is committed. The caller must hold `core.changing`.
 pub(super) async fn change(core: &Arc<Core>, change: MembershipChange) -> Result<(), MembershipError> {
     let raft = core
         .running()
@@ -51,12 +51,12 @@ pub(super) async fn change(core: &Arc<Core>, change: MembershipChange) -> Result
         match tried {
             Ok(Some(Some(changes))) => return propose(core, &raft, &metrics, changes).await,
             Ok(Some(None)) => return Ok(()),
-            // An earlier change is finished; what is published may be a moment behind.
+            // An earlier change was just finished; the published metrics may lag slightly.
             Ok(None) => {
                 let _ = timeout_at(patience, status.changed()).await;
             }
-            // Whoever is late for a moment is not gone, and what was just proposed is not committed
-            // yet: look again before refusing.
+            // A voter may be briefly late, or an earlier change not yet committed, so retry until the
+            // deadline before rejecting.
             Err(error)
                 if Instant::now() >= patience || matches!(error, MembershipError::NotLeader { .. }) =>
             {
@@ -74,7 +74,7 @@ pub(super) async fn change(core: &Arc<Core>, change: MembershipChange) -> Result
     }
 }
 
-/// Finishes, for as long as the node runs, each change that a former leader left between its steps.
+/// A background task that finishes any change that a previous leader left in joint consensus.
 pub(super) async fn finish_changes(core: Arc<Core>) {
     let mut status = core.status.subscribe();
     loop {
@@ -82,7 +82,7 @@ pub(super) async fn finish_changes(core: Arc<Core>) {
         if left.await.is_err() {
             return;
         }
-        // A change that is under way here is finished by whoever holds this.
+        // A change in progress on this node is finished by the holder of this lock.
         let changing = core.changing.lock().await;
         match finish_if_joint(&core).await {
             Ok(true) => tracing::info!("finished a change of the membership that was left between its steps"),
@@ -110,18 +110,18 @@ async fn finish(core: &Core, raft: &Raft, metrics: &Metrics, view: &View) -> Res
     for voters in &view.voter_sets {
         view.require_quorum(voters)?;
     }
-    // No voter is added: what openraft still has to do is to leave the joint membership.
+    // An empty change makes openraft leave the joint membership.
     propose(core, raft, metrics, ChangeMembers::AddVoterIds(BTreeSet::new())).await
 }
 
-/// Proposes what was decided on the membership that the metrics show, only while that is in effect.
+/// Proposes a change, on the precondition that the membership and term in `metrics` are still current.
 async fn propose(
     core: &Core,
     raft: &Raft,
     metrics: &Metrics,
     changes: Changes,
 ) -> Result<(), MembershipError> {
-    // openraft appends what it is given: whether there is space for it is asked before.
+    // openraft appends unconditionally, so check for disk space first.
     if !core.space.admits(EntryClass::Relieving) {
         return Err(MembershipError::NoSpace);
     }
@@ -134,7 +134,7 @@ async fn propose(
         },
     ];
     let raft = raft.clone();
-    // Dropped by its caller, the change still goes on to its second step.
+    // Spawned, so that the change reaches its second step even if the caller is canceled.
     let proposing =
         Runtime::spawn(async move { raft.change_membership_if(changes, false, preconditions).await });
     match proposing.await {
@@ -149,19 +149,19 @@ async fn propose(
     }
 }
 
-/// Who is to lead instead.
+/// How to choose the next leader.
 #[derive(Clone, PartialEq, Eq)]
 pub(super) enum Successor {
     This(RaftId),
-    /// As [`Self::Any`], of these.
+    /// Like [`Self::Any`], among these voters.
     OneOf(BTreeSet<RaftId>),
     /// The voter whose log is longest.
     Any,
-    /// As [`Self::Any`], of those that were just heard to have space.
+    /// Like [`Self::Any`], among voters that recently reported free disk space.
     AnyWithSpace,
 }
 
-/// Hands leadership over and waits until another node leads.
+/// Transfers leadership and waits until another node is the leader.
 pub(super) async fn transfer(
     core: &Arc<Core>,
     to: Successor,
@@ -180,7 +180,7 @@ pub(super) async fn transfer(
         }
         let chosen = match view.successor(core, &to) {
             Ok(chosen) => chosen,
-            // A leader that has only just been elected has not heard of its followers yet.
+            // A newly elected leader has not heard from its followers yet.
             Err(error @ (MembershipError::NotCaughtUp { .. } | MembershipError::Unfinished(_))) => {
                 if timeout_at(deadline, status.changed()).await.is_err() {
                     return Err(error);
@@ -206,7 +206,8 @@ pub(super) async fn transfer(
     }
 }
 
-/// Hands leadership over while this node's disk is below its reserve and another's is not.
+/// A background task that transfers leadership when this node's disk is below its reserve and another voter's
+/// is not.
 pub(super) async fn leave_full_disks(core: Arc<Core>) {
     let mut space = core.space.watch();
     loop {
@@ -221,21 +222,21 @@ pub(super) async fn leave_full_disks(core: Arc<Core>) {
                 Err(error) => tracing::debug!(%error, "leadership cannot be handed over now"),
             }
         }
-        // A change of the level is heard at once; else look again whether somebody has space.
+        // Wake on a change of the local level, and otherwise poll for a voter with space.
         let _ = timeout(Duration::from_secs(1), space.changed()).await;
     }
 }
 
-/// The membership that a decision is made on.
+/// The leader's view of the membership, against which a change is validated.
 struct View {
     own: RaftId,
     last_log_index: u64,
     members: BTreeMap<RaftId, Member>,
-    /// One set of voters, or two while a change is between its steps.
+    /// One set of voters, or two during joint consensus.
     voter_sets: Vec<BTreeSet<RaftId>>,
     /// Voters whose disks are known to be below their reserve.
     full: BTreeSet<RaftId>,
-    /// A voter that was heard within so many milliseconds answers.
+    /// A voter counts as responding if it was heard within this many milliseconds.
     answering_ms: u64,
 }
 
@@ -266,7 +267,7 @@ impl View {
         self.voter_sets.len() > 1
     }
 
-    /// What is to be proposed; `None` when everything is as wanted.
+    /// Validates a change and returns what to propose, or `None` if it is already in effect.
     fn decide(&self, change: MembershipChange) -> Result<Option<Changes>, MembershipError> {
         Ok(match change {
             MembershipChange::AddLearner { raft_id, record } => (!self.members.contains_key(&raft_id))
@@ -296,7 +297,7 @@ impl View {
     fn replace(&self, predecessor: RaftId, successor: RaftId) -> Result<Option<Changes>, MembershipError> {
         self.member(successor)?;
         if !self.members.contains_key(&predecessor) {
-            // Its place was taken before, or it never had one.
+            // The predecessor was already replaced, or never was a member.
             return match self.member(successor)?.voter {
                 true => Ok(None),
                 false => Err(MembershipError::UnknownMember(predecessor)),
@@ -312,7 +313,7 @@ impl View {
             .chain([successor])
             .collect();
         self.require_quorums(voters.clone())?;
-        // One change: at no time are there fewer voters, nor both incarnations in one quorum.
+        // A single change, so that there are never fewer voters, nor both incarnations in one quorum.
         let voters = voters.into_iter().map(|voter| voter.0).collect();
         Ok(Some(ChangeMembers::ReplaceAllVoters(voters)))
     }
@@ -370,13 +371,13 @@ impl View {
         Ok(())
     }
 
-    /// Between the two steps the voters of now and those that come decide, each set by itself.
+    /// Joint consensus needs a quorum of the current voters and a quorum of the next ones.
     fn require_quorums(&self, next: BTreeSet<RaftId>) -> Result<(), MembershipError> {
         self.voter_sets
             .iter()
             .chain([&next])
             .try_for_each(|voters| self.require_quorum(voters))?;
-        // Full disks take the change and nothing after it.
+        // Full disks would accept this change, but no ordinary entry after it.
         if self.voter_sets.iter().all(|voters| self.has_space(voters)) && !self.has_space(&next) {
             return Err(MembershipError::WouldLoseQuorum(format!(
                 "of the {} voters that would be left too many have a full disk: nothing could be written",
@@ -410,7 +411,7 @@ mod tests {
     use super::*;
     use crate::identity::NodeRecord;
 
-    /// Members by id: whether each votes, and whether it answers. The first one leads.
+    /// Builds a view from (ID, is a voter, responds). The first member is the leader.
     fn view(members: &[(u64, bool, bool)]) -> View {
         let member = |&(raft_id, voter, answers): &(u64, bool, bool)| {
             let record = NodeRecord {
@@ -463,7 +464,7 @@ mod tests {
             "{refused:?}"
         );
         assert!(view.decide(remove(1)).unwrap().is_some());
-        // Nor may the last that is there and has space go beside one that is dead.
+        // A voter with space cannot be removed either if a dead voter leaves too few that can write.
         let five = [
             (1, true, true),
             (2, true, true),
@@ -475,14 +476,14 @@ mod tests {
         five.full = BTreeSet::from([RaftId(4)]);
         assert!(five.decide(remove(2)).is_err());
         assert!(five.decide(remove(4)).unwrap().is_some() && five.decide(remove(5)).unwrap().is_some());
-        // Where nothing is written anyway it may be what mends that.
+        // If nothing can be written anyway, the removal is allowed, because it may be the fix.
         view.full.insert(RaftId(2));
         assert!(view.decide(remove(3)).unwrap().is_some());
     }
 
     #[test]
     fn the_old_voters_have_to_agree_as_well() {
-        // Of the new voters 1, 2 and 4 two answer, but of the old ones only the leader.
+        // Two of the new voters 1, 2 and 4 respond, but of the old ones only the leader does.
         let members = [
             (1, true, true),
             (2, true, false),

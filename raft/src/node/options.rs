@@ -1,4 +1,4 @@
-//! How a node takes part, and why it cannot.
+//! The options for starting a node, and its startup error.
 
 use crate::{
     storage::{
@@ -10,34 +10,35 @@ use crate::{
 };
 use std::{io, path::PathBuf, time::Duration};
 
-/// How a node takes part.
+/// The configuration of a Raft node.
 #[derive(Clone)]
 pub struct RaftOptions {
-    /// The configured name of the cluster, the CLUSTER of certificates.
+    /// The configured cluster name, which node certificates must contain.
     pub cluster_name: String,
     /// This node's configured name.
     pub node_name: String,
-    /// `host:port` under which other nodes reach this one.
+    /// The `host:port` at which other nodes reach this one.
     pub advertise: String,
-    /// Every configured node (this one included) as (name, `host:port`), the first one first.
+    /// All configured nodes, including this one, as (name, `host:port`). The first one bootstraps the
+    /// cluster.
     pub nodes: Vec<(String, String)>,
-    /// Where `log` and `snapshots` lie.
+    /// The directory that contains `log` and `snapshots`.
     pub data_dir: PathBuf,
     /// The node certificate, its key and the node CA.
     pub tls: TlsFiles,
-    /// Marks a cluster that is formed now as one for development.
+    /// Whether a newly bootstrapped cluster is a development cluster.
     pub dev: bool,
-    /// Election time-out, lower end; the upper end and the leader's lease are twice it, and
-    /// heartbeats go out every third. A dead leader is replaced after three to four of them. `None` lets it
-    /// follow the distance between the nodes, from 150 ms.
+    /// The minimum election timeout. The maximum and the leader's lease are twice this, and the heartbeat
+    /// interval is a third. A dead leader is replaced after three to four timeouts. `None` derives it from
+    /// the round-trip times, starting at 150 ms.
     pub election_timeout: Option<Duration>,
     /// When snapshots are taken, and how much log is kept.
     pub snapshots: SnapshotPolicyOptions,
-    /// Free disk below which entries are refused.
+    /// The free disk space below which entries are rejected.
     pub reserves: Reserves,
-    /// Tells which proposals only free space; they are admitted down to the second reserve.
+    /// Identifies proposals that only free space. They are admitted down to the second reserve.
     pub classify: Classify,
-    /// A file that holds the figure of free bytes, for tests; else the file system is asked.
+    /// For tests: a file that contains the number of free bytes, read instead of asking the file system.
     pub free_space_file: Option<PathBuf>,
     /// Whether the log is synced. False only in a test that shows that it matters.
     pub sync: bool,
@@ -46,7 +47,7 @@ pub struct RaftOptions {
 }
 
 impl RaftOptions {
-    /// Bytes of one proposal. More is refused before it is appended.
+    /// The maximum size of a proposal. A larger one is rejected before it is appended.
     pub const PROPOSAL_LIMIT_BYTES: usize = 24 * 1024 * 1024;
 }
 

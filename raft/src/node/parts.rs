@@ -1,8 +1,7 @@
-//! What a node stands on, as parameters: its disk, its network and its free space. Clock, tasks,
-//! threads and randomness come with the [runtime](crate::runtime).
+//! The injected dependencies of a node: disk, network and free-space probe. The clock, tasks, threads and
+//! randomness come from the [runtime](crate::runtime).
 //!
-//! Whoever gives other parts than the operating system's (a test, a simulation) gets a whole node
-//! over them: nothing in this crate goes around them to a log, a socket or a thread.
+//! Nothing in this crate bypasses them, so a test or simulation that replaces them gets a complete node.
 
 use super::options::{RaftOptions, StartError};
 use crate::{
@@ -19,24 +18,24 @@ use crate::{
 };
 use std::{net::TcpListener, sync::Arc};
 
-/// A node's parts.
+/// A node's disk, network and free-space probe.
 pub struct NodeParts {
-    /// Where the log lies.
+    /// The log's storage.
     pub disk: Arc<dyn LogDisk>,
-    /// The way to other nodes.
+    /// Opens connections to other nodes.
     pub network: Arc<dyn Network>,
-    /// Their way to this one. Dropped when the node stops.
+    /// Accepts connections from other nodes. Dropped when the node stops.
     pub listener: Box<dyn Listener>,
-    /// How much space is free for the log and the state.
+    /// Measures the space that is free for the log and the state.
     pub space: Arc<dyn SpaceProbe>,
 }
 
 impl NodeParts {
-    /// What a node in production stands on: RocksDB in its data directory, mutual TLS over TCP, and
-    /// the file system. To be called within the tokio runtime.
+    /// The production parts: segment files in the data directory, mutual TLS over TCP, and the file system's
+    /// free space. Must be called within the tokio runtime.
     ///
     /// # Errors
-    /// Certificates or a listener that cannot be used.
+    /// The certificates or the listener are unusable.
     pub fn system(options: &RaftOptions, listener: TcpListener) -> Result<Self, StartError> {
         let own = CertifiedName {
             cluster: options.cluster_name.clone(),

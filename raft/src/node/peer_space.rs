@@ -1,8 +1,8 @@
-//! How the voters' disks stand, as the leader hears it with their heartbeats.
+//! Tracks which voters' disks are full, from their heartbeat responses to the leader.
 //!
-//! The rule: while some voter's disk is below its reserve, ordinary entries are proposed only if a
-//! majority of each set of voters answers and has space. Else what was appended would wait for disks
-//! that refuse it, and whatever frees them would wait behind it.
+//! While any voter's disk is below its reserve, ordinary entries are proposed only if a majority of each
+//! voter set responds and has space. Otherwise an entry could never commit, and would block the entries
+//! behind it that free space.
 
 use crate::identity::RaftId;
 use std::{
@@ -12,13 +12,13 @@ use std::{
 };
 use tokio::time::Instant;
 
-/// What was heard of every voter's disk.
+/// The last reported disk state of each peer.
 pub(crate) struct PeerSpace {
     known: Mutex<Known>,
 }
 
 struct Known {
-    /// What counts was heard in this term, since this moment.
+    /// Only reports received in this term, after `since`, count.
     term: u64,
     since: Instant,
     heard: HashMap<RaftId, Heard>,
@@ -30,15 +30,15 @@ struct Heard {
     at: Instant,
 }
 
-/// Who asks: the leader, of itself.
+/// The leader's own state, as input to [`PeerSpace::majorities_have_space`].
 pub(crate) struct Leader<'l> {
-    /// The term that it leads.
+    /// The leader's term.
     pub term: u64,
-    /// Its id.
+    /// The leader's Raft ID.
     pub own: RaftId,
-    /// Whether its own disk has space.
+    /// Whether the leader's disk has space.
     pub has_space: bool,
-    /// The sets of voters, each of which decides by a majority.
+    /// The voter sets. A commit needs a majority of each.
     pub voter_sets: &'l [BTreeSet<RaftId>],
 }
 
@@ -60,7 +60,7 @@ impl PeerSpace {
         }
     }
 
-    /// A voter said how its disk stands. True when that is another state than before.
+    /// Records a peer's report. Returns true if its disk state changed.
     pub fn hear(&self, peer: RaftId, below_reserve: bool, now: Instant) -> bool {
         let heard = Heard {
             below_reserve,
@@ -70,7 +70,7 @@ impl PeerSpace {
         before.is_some_and(|before| before.below_reserve) != below_reserve
     }
 
-    /// Whether a member's disk was last heard to be below its reserve, if it was heard.
+    /// Whether a member last reported its disk as below the reserve; `None` if it never reported.
     pub fn is_below_reserve(&self, peer: RaftId) -> Option<bool> {
         self.known().heard.get(&peer).map(|heard| heard.below_reserve)
     }
@@ -80,14 +80,14 @@ impl PeerSpace {
         self.known().heard.get(&peer).map(|heard| heard.at)
     }
 
-    /// Whether a voter's disk was heard to have space, no longer ago than this.
+    /// Whether a voter reported within `within` that its disk has space.
     pub fn has_space(&self, peer: RaftId, within: Duration, now: Instant) -> bool {
         let heard = self.known().heard.get(&peer).copied();
         heard.is_some_and(|heard| !heard.below_reserve && now.saturating_duration_since(heard.at) <= within)
     }
 
-    /// Whether ordinary entries can be committed, as far as disks go. Who was not heard for longer
-    /// than `silence` has no space either; a leader that took office since then gives everybody time.
+    /// Whether enough disks have space to commit ordinary entries. A voter that has been silent for longer
+    /// than `silence` counts as having none. That period restarts with each term.
     pub fn majorities_have_space(&self, leader: &Leader<'_>, silence: Duration, now: Instant) -> bool {
         let mut known = self.known();
         if known.term != leader.term {

@@ -1,5 +1,5 @@
-//! The way of proposals into Raft: one queue, so that the order of the calls is the order in the log
-//! whatever order their futures are polled in.
+//! The queue that passes proposals to openraft. It makes the log order equal the call order, however the
+//! callers' futures are polled.
 
 use super::{Applied, ProposeError, core::Core};
 use crate::{
@@ -15,10 +15,10 @@ use openraft::{
 use std::sync::Arc;
 use tokio::sync::mpsc;
 
-/// Proposals that wait to be handed to Raft. It takes them at once, so that few ever wait.
+/// The queue's capacity. Raft takes proposals immediately, so few ever wait.
 pub(super) const QUEUE: usize = 4096;
 
-/// A proposal on its way.
+/// A queued proposal.
 pub(crate) struct Queued {
     term: u64,
     payload: Bytes,
@@ -26,7 +26,7 @@ pub(crate) struct Queued {
 }
 
 impl Queued {
-    /// A proposal, and what becomes of it: Raft itself tells whoever waits for that.
+    /// Creates a proposal and the future of its outcome, which openraft completes directly.
     pub fn new(
         term: u64,
         payload: Bytes,
@@ -70,14 +70,14 @@ async fn hand_over(core: &Core, queued: Queued) {
         let not_here = ClientWriteError::ForwardToLeader(ForwardToLeader::empty());
         return queued.responder.on_complete(Err(not_here));
     };
-    // openraft compares the term and appends in one step.
+    // openraft checks the term and appends atomically.
     let handed = raft
         .write(Proposal(queued.payload))
         .with_leader(CommittedLeaderId::new(queued.term))
         .responder(queued.responder)
         .await;
     if let Err(error) = handed {
-        // Whoever asked hears that the node stopped.
+        // The dropped responder tells the caller that the node stopped.
         tracing::debug!(%error, "a proposal came too late");
     }
 }

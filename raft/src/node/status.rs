@@ -1,4 +1,4 @@
-//! What is published of a node, built from openraft's metrics.
+//! Builds and publishes a node's [`RaftStatus`] from openraft's metrics.
 
 use super::{Member, RaftStatus, Role, core::Core, disproof};
 use crate::{
@@ -15,8 +15,8 @@ use std::{
 };
 use tokio::time::{Instant, timeout_at};
 
-/// So many election time-outs without a word from the leader, and none is known any more: by then
-/// another would lead if a majority were there. openraft goes on naming the last one.
+/// After this many election timeouts without hearing from the leader, the status shows no leader: a quorum
+/// would have elected a new one by then. openraft itself keeps reporting the last one.
 const SILENT_ELECTION_TIMEOUTS: u32 = 8;
 
 /// Publishes the identity before Raft runs.
@@ -29,7 +29,7 @@ pub(super) fn publish_identity(core: &Core) {
     });
 }
 
-/// Publishes what an empty directory waits for, and logs it where that is new.
+/// Publishes what a node with an empty directory is waiting for, and logs it when it changes.
 pub(super) fn publish_waiting(core: &Core, reason: String) {
     core.status.send_if_modified(|status| {
         if status.waits_for.as_ref() == Some(&reason) {
@@ -41,13 +41,13 @@ pub(super) fn publish_waiting(core: &Core, reason: String) {
     });
 }
 
-/// The least time between two publications of a log that only grows. openraft tells of several changes
-/// for each entry, and every publication wakes whoever watches.
+/// The minimum interval between status updates that only report log progress. openraft reports several
+/// changes per entry, and each update wakes all subscribers.
 const GROWTH_EVERY: Duration = Duration::from_millis(10);
 
-/// Publishes changes until Raft stops: at once who leads and who is a member, and within [`GROWTH_EVERY`]
-/// its end, and how far the log and each member are. If it stops unasked, so does the node: also when
-/// it panics, which only shows in that nothing is published any more.
+/// Publishes the status until Raft stops. Leadership and membership changes appear immediately; log progress
+/// and Raft's termination appear within [`GROWTH_EVERY`]. If Raft stops unexpectedly, the node halts. That
+/// includes a panic, which shows only as a closed metrics channel.
 pub(super) async fn follow(core: Arc<Core>, transport: Arc<Transport>, raft: Raft) {
     let (mut metrics, mut standing) = (raft.metrics(), raft.server_metrics());
     let mut space = core.space.watch();
@@ -55,7 +55,7 @@ pub(super) async fn follow(core: Arc<Core>, transport: Arc<Transport>, raft: Raf
     let silence = || core.election_timeout() * SILENT_ELECTION_TIMEOUTS;
     let mut look_for_silence = tokio::time::interval(silence() / 4);
     look_for_silence.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-    // Who was silent, in which term.
+    // The term and ID of a leader that has gone silent.
     let mut silent = None;
     loop {
         let out_of_space = *space.borrow_and_update() < SpaceLevel::Enough;
@@ -68,7 +68,8 @@ pub(super) async fn follow(core: Arc<Core>, transport: Arc<Transport>, raft: Raf
             return halt(&core, &transport, ended.to_string());
         }
         let growth_due = Instant::now() + GROWTH_EVERY;
-        // openraft publishes how it stands before all of its metrics, and its end only with those.
+        // openraft publishes its server metrics before the full metrics, and its termination only in the
+        // latter.
         let changed = async {
             let _ = timeout_at(growth_due, standing.changed()).await;
             metrics.changed().await
@@ -76,7 +77,7 @@ pub(super) async fn follow(core: Arc<Core>, transport: Arc<Transport>, raft: Raf
         let more = tokio::select! {
             biased;
             _ = look_for_silence.tick() => {
-                // A Raft that ends logs an error about each question.
+                // While Raft shuts down, it logs an error for each query.
                 if !core.is_stopping() {
                     silent = silent_leader(&raft, &present, silence()).await;
                 }
@@ -91,7 +92,7 @@ pub(super) async fn follow(core: Arc<Core>, transport: Arc<Transport>, raft: Raf
     }
 }
 
-/// Closes connections to incarnations that are members no more, where `members` are not as they were.
+/// Closes connections to incarnations that have left the membership, if it differs from `members`.
 fn close_departed(transport: &Transport, metrics: &Metrics, members: &mut Vec<(RaftId, NodeRecord)>) {
     let present: Vec<_> = metrics
         .membership_config
@@ -109,7 +110,7 @@ fn close_departed(transport: &Transport, metrics: &Metrics, members: &mut Vec<(R
     });
 }
 
-/// Raft has ended. Where the node withdrew, it is halted once its directory is marked.
+/// Halts the node after Raft has ended. A withdrawn node is halted elsewhere, once its directory is marked.
 fn halt(core: &Arc<Core>, transport: &Arc<Transport>, reason: String) {
     if core.is_withdrawn() {
         return;
@@ -125,13 +126,13 @@ fn halt(core: &Arc<Core>, transport: &Arc<Transport>, reason: String) {
     }
 }
 
-/// Who leads in which term, where it is another node.
+/// The current term and leader, if the leader is another node.
 fn leadership(metrics: &Metrics) -> Option<(u64, u64)> {
     let leader = metrics.current_leader.filter(|leader| *leader != metrics.id)?;
     Some((metrics.current_term, leader))
 }
 
-/// The leader of a term, if it has not been heard of for this long, or not since this node started.
+/// Returns the term and leader if it has been silent for longer than `silence`, or since this node started.
 async fn silent_leader(raft: &Raft, metrics: &Metrics, silence: Duration) -> Option<(u64, u64)> {
     let leadership = leadership(metrics)?;
     let heard = raft
@@ -177,7 +178,7 @@ fn role(metrics: &Metrics) -> Role {
         ServerState::Learner | ServerState::Shutdown => Role::Learner,
         ServerState::Follower => Role::Follower,
         ServerState::Candidate => Role::Candidate,
-        // Only an established leader leads: its vote was granted by a quorum.
+        // A node counts as the leader only once a quorum has granted its vote.
         ServerState::Leader if metrics.current_leader == Some(metrics.id) => Role::Leader,
         ServerState::Leader => Role::Candidate,
     }
@@ -213,7 +214,8 @@ pub(super) fn members(core: &Core, metrics: &Metrics) -> BTreeMap<RaftId, Member
                 last_acknowledged_ms: if own && metrics.heartbeat.is_some() {
                     Some(0)
                 } else {
-                    // Raft waits as long as the voters' distance asks for: a far learner answers later.
+                    // Raft's timeout is sized for the voters, so a distant learner's response can arrive
+                    // after it.
                     let late = core.last_heard(RaftId(*raft_id)).filter(|_| heard.is_some());
                     let heard = heard.copied().flatten();
                     let ago = heard.map(|heard| heard.into_inner().really_elapsed());

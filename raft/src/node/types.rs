@@ -7,7 +7,7 @@ use crate::{
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// What a proposal became.
+/// The result of a proposal that was applied.
 #[derive(Clone, Debug)]
 pub struct Applied {
     /// The index of the entry that carried it.
@@ -19,17 +19,16 @@ pub struct Applied {
 /// Why a proposal was not applied, or why that is not known.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum ProposeError {
-    /// This node does not lead (in the given term). Nothing was appended.
+    /// This node is not the leader in the given term. Nothing was appended.
     #[error("this node does not lead; the leader is {leader:?}")]
     NotLeader { leader: Option<RaftId> },
-    /// A limit refused before anything was appended: this node's disk, or those of so many voters
-    /// that no majority is left, are below their reserve.
+    /// This node's disk is below its reserve, or too many voters' disks are. Nothing was appended.
     #[error("no space: the disk of this node, or those of a majority, are below their reserve")]
     NoSpace,
-    /// A limit refused before anything was appended: the payload is too large for an entry.
+    /// The payload is too large for an entry. Nothing was appended.
     #[error("the proposal has {size_bytes} bytes, more than {limit_bytes}")]
     TooLarge { size_bytes: usize, limit_bytes: usize },
-    /// A limit refused before anything was appended: too many proposals wait here.
+    /// Too many proposals are queued on this node. Nothing was appended.
     #[error("too many proposals are waiting")]
     Busy,
     /// The entry was appended, but leadership was lost or the node stopped before it was known to
@@ -52,7 +51,7 @@ pub enum CallError {
     Busy { to: String },
 }
 
-/// This node's part in the cluster.
+/// This node's Raft role.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Role {
     /// The data directory is empty: no Raft id yet, no vote.
@@ -68,14 +67,14 @@ pub enum Role {
     Leader,
 }
 
-/// A member as the effective membership has it.
+/// A member of the effective membership.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Member {
     /// Its name and address.
     pub record: NodeRecord,
     /// Whether it votes; otherwise it is a learner.
     pub voter: bool,
-    /// On the leader: the last index known to be durable there.
+    /// On the leader: the last index known to be durable on the member.
     pub matched_index: Option<u64>,
     /// On the leader: milliseconds since it last acknowledged anything.
     pub last_acknowledged_ms: Option<u64>,
@@ -84,14 +83,14 @@ pub struct Member {
 /// What the leader knows of a member's disk.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct MemberDisk {
-    /// Whether it was last heard to be below its reserve, if it was heard at all.
+    /// Whether the member last reported its disk as below the reserve; `None` if it never reported.
     pub below_reserve: Option<bool>,
-    /// Bytes of the leader's log that are not durable there, as far as is known. What was purged from the
-    /// log, and would be sent as a snapshot, is not counted.
+    /// Bytes of the leader's log that are not known to be durable on the member. Purged entries, which would
+    /// be sent as a snapshot, are not counted.
     pub behind_bytes: Option<u64>,
 }
 
-/// A snapshot of what this node knows of the log. Published on every change.
+/// This node's view of the cluster and the log. Published on every change.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct RaftStatus {
     /// The cluster, once formed or joined.
@@ -100,11 +99,10 @@ pub struct RaftStatus {
     pub raft_id: Option<RaftId>,
     /// What a node with an empty directory waits for before it is part of a cluster.
     pub waits_for: Option<String>,
-    /// This node's part.
     pub role: Role,
-    /// The present term.
+    /// The current term.
     pub term: u64,
-    /// Who leads, as far as this node knows.
+    /// The leader, as far as this node knows.
     pub leader: Option<RaftId>,
     /// Index of the last entry in the log.
     pub last_log_index: Option<u64>,
@@ -118,10 +116,9 @@ pub struct RaftStatus {
     pub purged_index: Option<u64>,
     /// Every member of the effective membership.
     pub members: BTreeMap<RaftId, Member>,
-    /// Whether that membership is committed: it is effective before, and may be rolled back then.
+    /// Whether that membership is committed. It takes effect before that, and can be rolled back until then.
     pub members_committed: bool,
-    /// The sets of voters, each of which decides by a majority of its own: one, or two while a change
-    /// of the membership is between its two steps.
+    /// One set of voters, or two during joint consensus. A commit needs a majority of each.
     pub voter_sets: Vec<BTreeSet<RaftId>>,
     /// Whether free space is below the reserve (proposals and appends with entries are refused).
     pub out_of_space: bool,
@@ -133,8 +130,8 @@ pub struct RaftStatus {
 }
 
 impl RaftStatus {
-    /// Whether a change of the membership is between its two steps: the old voters and the new ones
-    /// both decide, each by a majority of their own.
+    /// Whether a membership change is in joint consensus, where both the old and the new voters need a
+    /// majority.
     pub fn joint(&self) -> bool {
         self.voter_sets.len() > 1
     }
@@ -149,13 +146,13 @@ pub enum MembershipError {
     /// The id is not a member.
     #[error("no member has the id {0}")]
     UnknownMember(RaftId),
-    /// What remains could not form a quorum of nodes that answer.
+    /// The remaining voters that respond would not be a quorum.
     #[error("refused: {0}")]
     WouldLoseQuorum(String),
     /// The learner is too far behind to vote.
     #[error("the learner has not caught up: {behind_entries} entries behind")]
     NotCaughtUp { behind_entries: u64 },
-    /// The leader's disk is below its second reserve: nothing is appended, a membership neither.
+    /// The leader's disk is below its second reserve, so not even a membership entry can be appended.
     #[error("no space is left on the leader's disk, not even for a change of the membership")]
     NoSpace,
     /// Another change is under way, or the change did not finish in time.
@@ -163,7 +160,7 @@ pub enum MembershipError {
     Unfinished(String),
 }
 
-/// A step of a change of membership.
+/// One membership change.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum MembershipChange {
     /// Adds a learner; returns when the membership entry is committed, not when it caught up.
@@ -172,6 +169,6 @@ pub enum MembershipChange {
     Promote { raft_id: RaftId },
     /// Removes a voter or learner entirely.
     Remove { raft_id: RaftId },
-    /// Gives `predecessor`'s place to the learner `successor`, in one change of membership.
+    /// Replaces `predecessor` with the learner `successor` in a single membership change.
     Replace { predecessor: RaftId, successor: RaftId },
 }

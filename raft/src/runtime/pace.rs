@@ -1,12 +1,11 @@
-//! The clock that openraft reads. It runs slower the farther apart the nodes are.
+//! A clock for openraft that runs slower the farther apart the nodes are.
 //!
-//! openraft takes its times (heartbeats, their deadlines, the leader's lease, elections) from its
-//! configuration when it starts, and measures all of them by the runtime's clock. So they are configured for
-//! nodes that are near, and stretched together by slowing that clock down: while openraft runs, at any moment,
-//! and with nothing lost. Only openraft reads this clock; everything else goes by tokio's.
+//! openraft fixes its timeouts (heartbeats, leader lease, elections) at startup and measures them with the
+//! runtime's clock. So they are configured for nearby nodes, and all stretched together at run time by
+//! slowing that clock. Only openraft reads it; everything else uses tokio's clock.
 //!
-//! Invariants: a clock never goes back, whatever becomes of its pace. No promise rests on the pace: reads are
-//! confirmed by a quorum, never by a lease.
+//! Invariants: the clock is monotonic across changes of pace. No guarantee depends on the pace, because reads
+//! are confirmed by a quorum and never by a lease.
 
 use super::SCOPE;
 use openraft::Instant as OpenraftInstant;
@@ -24,9 +23,9 @@ pub struct Pace(Arc<Mutex<State>>);
 
 #[derive(Clone, Copy, Debug)]
 struct State {
-    /// So many thousandths of a second pass while this clock counts a thousandth of that many seconds.
+    /// Real milliseconds per second of this clock.
     permille: u32,
-    /// When that was set, by tokio's clock and by this one; `None` while they are the same.
+    /// When the pace last changed, by tokio's clock and by this one; `None` while the two are the same.
     since: Option<(Instant, Instant)>,
 }
 
@@ -40,10 +39,10 @@ impl Default for State {
 }
 
 impl Pace {
-    /// Where it runs as fast as tokio's clock.
+    /// The pace at which this clock runs as fast as tokio's.
     pub const FULL_PERMILLE: u32 = 1000;
 
-    /// From now on so many seconds pass for each thousand that this clock counts, at least a thousand.
+    /// Makes one second of this clock last `permille` real milliseconds from now on, but at least 1,000.
     pub fn slow_down_to(&self, permille: u32) {
         let mut state = self.lock();
         let permille = permille.max(Self::FULL_PERMILLE);
@@ -56,27 +55,27 @@ impl Pace {
         }
     }
 
-    /// How long a time of openraft's lasts.
+    /// Converts a duration on this clock to real time.
     pub fn stretch(&self, duration: Duration) -> Duration {
         self.lock().stretch(duration)
     }
 
-    /// What has to be told to openraft for it to last so long.
+    /// Converts a real duration to this clock.
     pub fn shrink(&self, duration: Duration) -> Duration {
         self.lock().shrink(duration)
     }
 
-    /// The clock of the present scope; tokio's outside of one.
+    /// The current scope's clock, or tokio's outside a scope.
     pub fn here() -> Self {
         Self::present().unwrap_or_default()
     }
 
-    /// The clock of the present scope, if it has one.
+    /// The current scope's clock, if it has one.
     pub(super) fn present() -> Option<Self> {
         SCOPE.try_with(|scope| scope.pace.clone()).ok().flatten()
     }
 
-    /// When this clock will show an instant.
+    /// The real time at which this clock will reach `shown`.
     pub(super) fn when(&self, shown: PacedInstant) -> Instant {
         let state = self.lock();
         match state.since {
@@ -113,7 +112,7 @@ impl State {
     }
 }
 
-/// What a [`Pace`] shows at one moment. Two of them are compared by that alone.
+/// A reading of a [`Pace`] clock. Comparisons use only that reading, not the real time.
 #[derive(Clone, Copy, Debug)]
 pub struct PacedInstant {
     reading: Instant,
@@ -122,7 +121,7 @@ pub struct PacedInstant {
 }
 
 impl PacedInstant {
-    /// How long ago it was, by tokio's clock.
+    /// The real time that has elapsed, by tokio's clock.
     pub fn really_elapsed(&self) -> Duration {
         self.read.elapsed()
     }
@@ -131,7 +130,7 @@ impl PacedInstant {
 impl OpenraftInstant for PacedInstant {
     fn now() -> Self {
         let pace = SCOPE.try_with(|scope| {
-            // Under the lock, so that no pace comes between the two.
+            // Read the time under the lock, so that the pace cannot change in between.
             let state = scope.pace.as_ref()?.lock();
             let read = Instant::now();
             Some(Self {
@@ -240,7 +239,7 @@ mod tests {
             before
         });
         let within = paced.await;
-        // Elsewhere nothing is slower.
+        // Outside the scope, the clock runs at full speed.
         let outside = PacedInstant::now();
         assert!(outside > within);
         Runtime::sleep(SECOND).await;

@@ -1,4 +1,4 @@
-//! A log that no node goes on with: what is in it is read into a state, and nothing is written.
+//! Read-only access to the log of a stopped node, to replay it into a state during recovery.
 
 use super::{
     engine::LogEngine,
@@ -11,7 +11,7 @@ use crate::{
 };
 use std::{io, mem, sync::Arc};
 
-/// The log of a node that does not run.
+/// The log of a node that is not running.
 pub struct AbandonedLog {
     engine: Arc<dyn LogEngine>,
     purged: Option<LogId>,
@@ -20,10 +20,10 @@ pub struct AbandonedLog {
 }
 
 impl AbandonedLog {
-    /// Reads it once, and checks every record.
+    /// Reads the whole log and verifies every record.
     ///
     /// # Errors
-    /// Names the record that is damaged or missing.
+    /// A record is corrupt or missing. The error names it.
     pub fn read(engine: Arc<dyn LogEngine>) -> io::Result<Self> {
         let memory = load(&*engine)?;
         Ok(Self {
@@ -34,20 +34,20 @@ impl AbandonedLog {
         })
     }
 
-    /// Its last entry.
+    /// The position of the last entry.
     pub fn last(&self) -> Option<LogPosition> {
         self.last.map(LogPosition::from)
     }
 
-    /// The last entry that its node knew to be on a majority of the nodes.
+    /// The last entry that the node knew to be committed.
     pub fn committed(&self) -> Option<LogPosition> {
         self.committed.map(LogPosition::from)
     }
 
-    /// Applies everything that the state does not have yet, committed or not.
+    /// Applies all entries that the state does not have yet, committed or not.
     ///
     /// # Errors
-    /// Damage, or the state ends before the log begins.
+    /// The data is corrupt, or the state ends before the log begins.
     pub fn apply_to(&self, machine: &dyn StateMachine) -> io::Result<()> {
         let applied = machine.applied()?.position;
         if self.purged.map(|purged| purged.index) > applied.map(|applied| applied.index) {

@@ -1,33 +1,35 @@
-//! How RocksDB writes its tables while entries wait to be synced. A full memtable is tens of mebibytes,
-//! and all nodes' fill at the same entry: written as fast as can be, each held up every put of the cluster
-//! for a third of a second. The invariant: tables are written slowly and evenly, and out to the disk as they
-//! grow. The rate rises while there is no pause in that: else merging falls behind, and each read asks every new file.
+//! Rate-limits RocksDB's flushes and compactions, so that they do not delay syncs of the Raft log.
 //!
-//! The threads that do it keep their priority: on a machine that has more to do than it can they would
-//! starve, and puts with them once the next memtable is full too.
+//! A full memtable is tens of MiB, and every node's fills at the same entry. Flushing it at full speed stalls
+//! every put in the cluster for a third of a second. So tables are written slowly and evenly, and synced as
+//! they grow. The rate rises under sustained load; otherwise compaction would fall behind, and each read
+//! would have to check every new file.
+//!
+//! The background threads keep their normal priority. At a lower one they would starve on an overloaded host,
+//! and puts would stall once the next memtable is full.
 
 use rocksdb::Options;
 
-/// How fast tables are written while that keeps up, in bytes a second: several times what 5,000 puts a second
-/// of small values make where few secrets are in use. Below 12 MiB a checkpoint has too much left to write while applies
-/// wait for it.
+/// The base rate. It is several times what 5,000 small puts per second to a few secrets produce. Below 12
+/// MiB/s, a checkpoint has too much left to write while apply waits for it.
 const TABLE_BYTES_PER_S: i64 = 16 * 1024 * 1024;
-/// RocksDB is told the highest rate, and keeps to between that and this part of it (`GenericRateLimiter::TuneLocked`). With
-/// the first write after a hundred portions or more it takes a twentieth more if nine in ten were used up, a twentieth less
-/// if fewer than half were, and the lowest rate if not one in a hundred was. It begins with half of the highest: a node that
-/// has tables to write at once is slow again after some minutes, or after its first long pause.
+/// RocksDB's auto-tuned limiter is given the maximum rate, and stays between that and 1/20 of it
+/// (`GenericRateLimiter::TuneLocked`). At the first write after 100 or more refill periods, it raises the
+/// rate by 5% if 90% of the periods were exhausted, lowers it by 5% if fewer than half were, and drops to the
+/// minimum if fewer than 1% were. It starts at half the maximum, so a node that is busy at startup slows down
+/// after some minutes, or after its first long pause.
 const RANGE: i64 = 20;
-/// The rate is given out in portions of so long, in microseconds: a sync waits for one at most.
+/// The limiter's refill period, in microseconds. A sync waits for at most one period's writes.
 const PORTION_US: i64 = 20_000;
-/// One in so many portions goes to compaction first, else to what is in memory only.
+/// In one of this many periods, compactions have priority over flushes.
 const FAIRNESS: i32 = 10;
-/// After so many bytes what was written goes out to the disk, instead of all at once when the file is full.
+/// Tables are synced incrementally after this many bytes, instead of all at once at the end.
 const OUT_EVERY_BYTES: u64 = 1024 * 1024;
-/// One thread writes memtables out, and one merges. A merge keeps its old files until it ends: two would take twice as much
-/// of a disk's reserve.
+/// One thread flushes and one compacts. A compaction keeps its input files until it ends, so two would use
+/// twice as much of the disk reserve.
 const THREADS: i32 = 2;
 
-/// Makes a database write tables in the background of Raft's log.
+/// Configures a database's background writes as described in the module documentation.
 pub fn write_in_background(options: &mut Options) {
     options.set_auto_tuned_ratelimiter(RANGE * TABLE_BYTES_PER_S, PORTION_US, FAIRNESS);
     options.set_bytes_per_sync(OUT_EVERY_BYTES);

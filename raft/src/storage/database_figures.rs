@@ -1,22 +1,22 @@
-//! What RocksDB knows of a database, looked up when somebody scrapes. It keeps these figures anyway; its
-//! own statistics would tell more, and cost every read and write something.
+//! Metrics from RocksDB's properties, sampled at scrape time. RocksDB maintains these anyway, whereas its
+//! detailed statistics would slow down every read and write.
 //!
-//! Invariant: a count only grows, also where a database is replaced by one that has counted nothing yet.
+//! Invariant: counters never decrease, even when a database is replaced by a new one.
 
 use crate::metric_definitions as metric;
 use rocksdb::properties;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// Shows the figures of one open database.
+/// Reports the metrics of one open database.
 pub struct DatabaseFigures {
     database: &'static str,
-    /// What was counted of it so far.
+    /// The totals that have been reported so far.
     compactions: AtomicU64,
     stalls: AtomicU64,
 }
 
 impl DatabaseFigures {
-    /// Of a database with this name in metrics.
+    /// `database` is the value of the metrics' `database` label.
     pub fn of(database: &'static str) -> Self {
         Self {
             database,
@@ -25,7 +25,8 @@ impl DatabaseFigures {
         }
     }
 
-    /// Shows them. Each column family comes with its name and what reads one of its properties.
+    /// Updates the metrics. Each column family is given as its name and a function that reads one of its
+    /// properties.
     pub fn show<P>(&self, families: impl IntoIterator<Item = (&'static str, P)>)
     where
         P: Fn(&str) -> Option<String>,
@@ -42,7 +43,7 @@ impl DatabaseFigures {
                     uncompacted_bytes: figure(properties::ESTIMATE_PENDING_COMPACTION_BYTES.as_str()),
                 },
             );
-            // Of the whole database, whichever family is asked.
+            // This property covers the whole database, whichever column family is asked.
             running = figure(properties::NUM_RUNNING_COMPACTIONS.as_str());
             let report = property(properties::CFSTATS_NO_FILE_HISTOGRAM.as_str());
             work.add(&report.unwrap_or_default());
@@ -60,7 +61,8 @@ impl DatabaseFigures {
     }
 }
 
-/// Shows the figures of what is no such database any more: it has files, and nothing to compact or to wait for.
+/// Reports the same metrics for storage that is not RocksDB, such as the log: a file size, and no compactions
+/// or stalls.
 pub fn show_without_tables(database: &'static str, file_bytes: u64) {
     let sizes = metric::ColumnFamilySizes {
         table_bytes: file_bytes,
@@ -71,18 +73,18 @@ pub fn show_without_tables(database: &'static str, file_bytes: u64) {
     metric::background_work(database, 0, 0, 0);
 }
 
-/// What RocksDB did and what writes waited for, since a database was opened. Only its report for people
-/// tells these.
+/// Compactions and write stalls since a database was opened. Only RocksDB's human-readable report has these.
 #[derive(Default)]
 struct BackgroundWork {
-    /// Flushes and compactions that ended.
+    /// Completed flushes and compactions.
     compactions: u64,
     /// How often writes were slowed or stopped.
     stalls: u64,
 }
 
 impl BackgroundWork {
-    /// The column `Comp(cnt)`, counted from the end of its line: before it a size has a unit or none.
+    /// The position of the column `Comp(cnt)` from the end of the line. Counting from the start is
+    /// unreliable, because a size may or may not have a unit.
     const COUNT_FROM_END: usize = 5;
 
     fn add(&mut self, report: &str) {
@@ -112,7 +114,7 @@ mod tests {
         assert_eq!(found, (compactions, has_stalled), "{report}");
     }
 
-    /// The report is written for people: another RocksDB may write it otherwise.
+    /// The report's format is not stable, and can change with a RocksDB upgrade.
     #[test]
     fn its_report_tells_compactions_and_stalls() {
         let folder = tempfile::tempdir().unwrap();
@@ -121,7 +123,7 @@ mod tests {
         options.set_disable_auto_compactions(true);
         let database = DB::open(&options, folder.path()).unwrap();
         assert_work(&database, 0, false);
-        // Tables that overlap: others are moved, not compacted.
+        // The tables must overlap, or RocksDB moves them instead of compacting.
         for value in ["a", "b"] {
             database.put("one", value).unwrap();
             database.put("two", value).unwrap();
@@ -130,7 +132,7 @@ mod tests {
         assert_work(&database, 2, false);
         database.compact_range(None::<&str>, None::<&str>);
         assert_work(&database, 3, false);
-        // Writes wait from here on.
+        // This stalls writes.
         database.set_options(&[("max_write_buffer_number", "0")]).unwrap();
         assert_work(&database, 3, true);
     }

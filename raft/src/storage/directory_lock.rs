@@ -1,10 +1,11 @@
-//! One process at a time uses a data directory, on whichever machine it runs. The databases in it have locks of
-//! their own, which end where a directory is put in another's place, and which are taken only after their files
-//! were looked at; this one holds for the whole, and comes first.
+//! An exclusive lock on a data directory, which also works across hosts on NFS.
 //!
-//! It is two locks. That of the directory itself (flock) keeps other processes of this machine away, and other
-//! users within this process; over NFS it does not leave the machine. That of a file in it (fcntl) does. A process
-//! loses the second when it closes any descriptor of that file: so it is opened only by who has the first, once.
+//! The databases' own locks are not enough: they are lost when a subdirectory is replaced, and are taken only
+//! after files have been read. This lock covers the whole directory and is taken first.
+//!
+//! It has two parts. A `flock` on the directory excludes other processes on this host and other users in this
+//! process, but does not work across NFS. An `fcntl` lock on a file does. A process loses that when it closes
+//! any descriptor of the file, so only the holder of the first lock opens it, once.
 
 use rustix::{
     fs::{FlockOperation, fcntl_lock},
@@ -17,27 +18,27 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// The file, which is empty and stays.
+/// The lock file. It is empty and never removed.
 const FILE: &str = "lock";
 
-/// A data directory that nobody else uses until this is dropped.
+/// Exclusive use of a data directory, until this is dropped.
 pub struct DirectoryLock {
     path: PathBuf,
-    // Given up in this order.
+    // Released in this order.
     _file: File,
     _directory: File,
 }
 
 impl DirectoryLock {
-    /// Takes a directory, which must be there.
+    /// Locks an existing directory.
     ///
     /// # Errors
-    /// Somebody has it, or it cannot be used.
+    /// The directory is already locked, or cannot be used.
     pub fn take(path: &Path) -> io::Result<Self> {
         Self::take_by(path, FILE)
     }
 
-    /// As [`Self::take`], where the file has another name.
+    /// Like [`Self::take`], with a different name for the lock file.
     pub(super) fn take_by(path: &Path, file: &str) -> io::Result<Self> {
         let named = |error: io::Error| io::Error::new(error.kind(), format!("{}: {error}", path.display()));
         let directory = File::open(path).map_err(named)?;
@@ -98,7 +99,7 @@ mod tests {
         assert!(DirectoryLock::take(directory.path()).is_ok());
     }
 
-    /// Where another machine has a directory over NFS, its lock of the directory itself is not seen here.
+    /// A host that uses the directory over NFS is visible only through its lock on the file.
     #[test]
     fn another_machines_lock_holds() {
         let directory = tempfile::tempdir().unwrap();
@@ -135,7 +136,7 @@ mod tests {
         };
         let _file = take_file(&Path::new(&directory).join(FILE)).unwrap();
         println!("{HAS_IT}");
-        // Until the other test lets go.
+        // Hold the lock until the parent test closes stdin.
         io::stdin().read_to_end(&mut Vec::new()).unwrap();
     }
 }

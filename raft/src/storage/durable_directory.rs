@@ -1,5 +1,5 @@
-//! Directories and small files whose names survive a power cut: what is synced is worth nothing while its own name
-//! may be lost.
+//! Helpers that create directories and small files durably. Syncing a file is not enough, because a power cut
+//! can still lose its directory entry.
 
 use std::{
     fs::{self, File, OpenOptions},
@@ -8,11 +8,11 @@ use std::{
     path::Path,
 };
 
-/// Makes a directory unless it is there, and syncs the one that it lies in: also where it is there,
-/// since a crash may have come between the two. Blocks on the disk.
+/// Creates a directory if necessary, and syncs its parent. It syncs even if the directory exists, because a
+/// crash may have come between the two steps. Does blocking I/O.
 ///
 /// # Errors
-/// It cannot be made, or the one that it lies in cannot be read or synced.
+/// The directory cannot be created, or its parent cannot be opened or synced.
 pub fn make_durable(directory: &Path) -> io::Result<()> {
     fs::create_dir_all(directory)?;
     match directory.parent() {
@@ -21,19 +21,19 @@ pub fn make_durable(directory: &Path) -> io::Result<()> {
     }
 }
 
-/// Makes the names in a directory durable. Blocks on the disk.
+/// Makes a directory's entries durable. Does blocking I/O.
 ///
 /// # Errors
-/// It cannot be read or synced.
+/// The directory cannot be opened or synced.
 pub fn sync_directory(directory: &Path) -> io::Result<()> {
     File::open(directory)?.sync_all()
 }
 
-/// Replaces a file, or makes it: a crash leaves the old content or the new one. Only its owner can read it. Blocks
-/// on the disk.
+/// Atomically creates or replaces a file with mode 0600: a crash leaves either the old content or the new.
+/// Does blocking I/O.
 ///
 /// # Errors
-/// It cannot be written, or the directory cannot be synced.
+/// The file cannot be written, or the directory cannot be synced.
 pub fn replace_file(directory: &Path, name: &str, content: &[u8]) -> io::Result<()> {
     let new = directory.join(format!("{name}.new"));
     let mut options = OpenOptions::new();

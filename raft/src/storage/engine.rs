@@ -1,49 +1,48 @@
-//! The seam between the log and what holds its bytes.
+//! The traits for the log's storage engine: an ordered key-value store with synced and buffered writes.
 //!
-//! An engine is an ordered store of byte keys that tells synced from unsynced writes. It keeps two
-//! promises: a batch is applied whole or not at all, in order; and once a synced write returned,
-//! it and every write before it survive a power cut. Buffered writes survive the end of the
-//! process, not that of the machine. Calls block; the callers keep them off the async threads.
+//! An engine makes two guarantees. Batches are applied atomically and in order. Once a synced write has
+//! returned, it and all earlier writes survive a power cut. Buffered writes survive a process crash only. All
+//! calls block, so callers keep them off the async threads.
 
 use bytes::Bytes;
 use std::{io, ops::Range, path::Path, sync::Arc};
 
-/// Where a node's log lies, also while nobody has it open. Calls block.
+/// The location of a node's log, whether or not it is open. Calls block.
 pub trait LogDisk: Send + Sync + 'static {
-    /// Opens the log, or makes an empty one. Nobody else may have it open. What it then shows survives
-    /// a power cut, also what a process wrote that ended before it had synced it: the node tells
-    /// others of all that it finds here, as of what it has durably.
+    /// Opens the log exclusively, or creates an empty one. Everything that is then readable must survive a
+    /// power cut, including writes that a crashed process never synced, because the node reports all of it to
+    /// its peers as durable.
     ///
     /// # Errors
-    /// Names what is damaged or in use.
+    /// The log is corrupt or in use.
     fn open(&self) -> io::Result<Arc<dyn LogEngine>>;
 
     /// Whether there is a log.
     fn exists(&self) -> bool;
 
-    /// The value of a key that is no entry's, in a log that nobody has open. It need not see what else is damaged, and
-    /// what it shows may be gone after a power cut.
+    /// Reads a non-entry key from a log that is not open. It may overlook corruption elsewhere, and the value
+    /// may not be durable.
     ///
     /// # Errors
-    /// Names what is damaged.
+    /// The log is corrupt.
     fn look(&self, key: &[u8]) -> io::Result<Option<Bytes>> {
         self.open()?.get(key)
     }
 
-    /// Moves the log, which nobody has open, into a folder of the data directory. The next
-    /// [`Self::open`] makes an empty one.
+    /// Moves the log, which must not be open, into a subdirectory of the data directory. The next
+    /// [`Self::open`] creates an empty one.
     ///
     /// # Errors
-    /// The file system's.
+    /// An I/O error.
     fn set_aside(&self, folder: &Path) -> io::Result<()>;
 }
 
-/// What a write must survive before it returns.
+/// What a write must be able to survive when it returns.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Durability {
-    /// A power cut; so do all the writes before it.
+    /// A power cut. This also covers all earlier writes.
     Synced,
-    /// The end of the process.
+    /// A process crash.
     Buffered,
 }
 
@@ -87,18 +86,18 @@ impl Batch {
     }
 }
 
-/// Sees one pair of a scan; says whether to go on.
+/// A callback for each key and value of a scan. It returns whether to continue.
 pub type Visit<'a> = dyn FnMut(&[u8], &[u8]) -> io::Result<bool> + 'a;
 
-/// An ordered store of byte keys; see the module's promises.
+/// An ordered key-value store, with the guarantees in the module documentation.
 pub trait LogEngine: Send + Sync + 'static {
-    /// Where the bytes lie, for messages: a directory.
+    /// The log's directory, for error messages.
     fn location(&self) -> String;
 
-    /// The value of a key.
+    /// Reads the value of a key.
     ///
     /// # Errors
-    /// Names the file when stored bytes are damaged.
+    /// The stored bytes are corrupt. The error names the file.
     fn get(&self, key: &[u8]) -> io::Result<Option<Bytes>>;
 
     /// Gives `visit` each pair of the range in order, from one consistent view, until it returns
@@ -111,21 +110,20 @@ pub trait LogEngine: Send + Sync + 'static {
     /// Applies a batch.
     ///
     /// # Errors
-    /// After a failure it is unknown what is durable: nothing more may be written, and nothing
-    /// retried.
+    /// After a failure it is unknown what is durable, so the caller must not retry or write anything else.
     fn write(&self, batch: Batch, durability: Durability) -> io::Result<()>;
 
-    /// Gives the space of deleted keys in the range back, where that takes work. Slow; other calls go
-    /// on meanwhile.
+    /// Frees the disk space of deleted keys in the range. It can be slow, and runs concurrently with other
+    /// calls.
     ///
     /// # Errors
     /// As [`Self::write`].
     fn reclaim(&self, keys: Range<Bytes>) -> io::Result<()>;
 
-    /// Shows metrics of what the engine keeps and does, where it has any.
+    /// Updates the engine's metrics, if it has any.
     fn show_metrics(&self) {}
 
-    /// Ends [`Self::reclaim`] where it runs, for good: it may take longer than a node has for stopping. What
-    /// it leaves is given back by the next one after a start. Nothing is written after this.
+    /// Cancels running and future [`Self::reclaim`] calls, which could otherwise outlast the shutdown. The
+    /// first one after the next start frees the rest. Nothing is written after this call.
     fn stop_reclaiming(&self);
 }

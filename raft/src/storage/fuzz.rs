@@ -1,5 +1,5 @@
-//! Any bytes in place of what the log's disk holds. Checksums are right, as a defect or somebody who
-//! wants to do harm would leave them; that a wrong one is found is the tests' of [`super::record`].
+//! Fuzz tests for the stored log, memberships and snapshot records. The inputs have valid checksums, as they
+//! would after a bug or tampering. The tests of [`super::record`] cover invalid ones.
 
 use super::{
     engine::{Batch, Durability, LogEngine},
@@ -41,7 +41,7 @@ fn log_disks() {
 
         let opened = in_bounded_memory(input.len(), || log_store::load(&*engine));
         if opened.is_ok() && first < last {
-            // What a start accepts is there for replication and apply.
+            // Whatever startup accepts must be readable for replication and apply.
             let entries = log_store::read_entries(&*engine, first..last).expect("they were read before");
             let indexes: Vec<u64> = entries.iter().map(|entry| entry.log_id.index).collect();
             assert_eq!(indexes, (first..last).collect::<Vec<_>>());
@@ -67,7 +67,7 @@ fn memberships() {
     });
 }
 
-/// The record of a snapshot, whose names become paths.
+/// Fuzzes a snapshot's record, whose file names are used as paths.
 #[test]
 fn snapshot_records() {
     let seed = [
@@ -86,7 +86,7 @@ fn snapshot_records() {
     });
 }
 
-/// A file of RocksDB's write-ahead log, as earlier versions left it. Checksums are made right where the lengths leave room for it.
+/// Fuzzes the write-ahead log of a legacy RocksDB log. Checksums are fixed up wherever the lengths allow it.
 #[test]
 fn write_ahead_logs() {
     let write = |kind: u8, payload: &[u8]| {
@@ -109,7 +109,7 @@ fn write_ahead_logs() {
         let found = in_bounded_memory(file.len(), || examine(&file));
         if let Some(from) = found.bad_from {
             assert!(from <= file.len());
-            // What is left after the cut is whole, and says the same of its writes.
+            // After truncation the file is intact and has the same writes.
             let left = examine(&file[..from]);
             let whole = Examined {
                 bad_from: None,
@@ -134,7 +134,7 @@ fn correct_checksums(file: &mut [u8]) {
     }
 }
 
-/// Parts of an input, each behind a byte with its length; an empty one stands for none.
+/// Splits an input into parts, each prefixed with a length byte. An empty part means "absent".
 struct Parts<'a>(&'a [u8]);
 
 impl<'a> Iterator for Parts<'a> {
@@ -179,7 +179,7 @@ fn log_disk_seeds() -> Vec<Vec<u8>> {
         &[1, 5, 1, 0],
     ]);
     let purged = join(&[&[vote, committed, purged, &identity(), &first], &entries[..]].concat());
-    // Nothing follows the last of all indexes.
+    // No entry can follow index `u64::MAX`.
     let last_of_all: &[u8] = &[1, 5, 253, 255, 255, 255, 255, 255, 255, 255, 255];
     let beyond = join(&[
         vote,

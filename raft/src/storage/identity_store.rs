@@ -1,9 +1,9 @@
-//! Who this data directory is, durably.
+//! Durable storage of a data directory's identity: its cluster, its Raft ID, and whether it may be used.
 //!
-//! Invariant: an identity only ever moves forward (empty, accepted, member, reverted, disproved), never to
-//! another cluster or another Raft id, and each step is on the disk before the call returns. A
-//! directory that is no longer empty never forms another cluster (rule 4 of docs/architecture.md). The one way back
-//! is an operator's: a disproved state that turns out to be whole is a member's again.
+//! Invariant: an identity only moves forward (empty, accepted, member, reverted, disproved), and never
+//! changes its cluster or Raft ID. Each step is synced before the call returns. A directory that is not empty
+//! never bootstraps another cluster (rule 4 of docs/architecture.md). The only step back is an operator's: a
+//! disproved state that a rescan finds intact becomes a member again.
 
 use super::{
     engine::{Batch, Durability, LogDisk, LogEngine},
@@ -15,46 +15,46 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, io, sync::Arc};
 
-/// What a data directory is.
+/// The state of a data directory.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Identity {
-    /// Nothing yet: it neither initialises nor votes unless it accepts a formation.
+    /// Not part of a cluster. It neither initializes Raft nor votes.
     Empty,
-    /// It accepted a cluster that is not known to be formed yet.
+    /// It accepted a bootstrap proposal, but does not know whether the bootstrap completed.
     Accepted(Formation),
-    /// A member of a formed cluster: openraft runs on it.
+    /// A member of a bootstrapped cluster.
     Member(Formation),
-    /// Its disk lost something that it had acknowledged. It takes part in nothing any more; what it
-    /// holds is set aside, and the node joins again as a new incarnation.
+    /// Its disk lost writes that it had acknowledged. It no longer takes part in Raft. Its data is set aside,
+    /// and the node rejoins as a new incarnation.
     Reverted {
-        /// What it was.
+        /// The previous identity.
         was: Formation,
-        /// What showed it.
+        /// How the loss was detected.
         reason: String,
     },
-    /// Its state was found to be another than a majority's, or than what was written. It takes part
-    /// in nothing any more, and is not set aside by itself: a fault of the machine or of this program
-    /// would come again, and what it left is wanted by whoever looks for it.
+    /// Its state is corrupt or differs from the majority's. It no longer takes part in Raft. Its data is not
+    /// set aside automatically, because a hardware fault or bug would recur, and the data is needed for the
+    /// investigation.
     Disproved {
-        /// What it was.
+        /// The previous identity.
         was: Formation,
-        /// What showed it.
+        /// How the problem was detected.
         reason: String,
-        /// To whom.
+        /// Who detected it.
         by: Evidence,
     },
 }
 
-/// Who saw that a state is not what it must be.
+/// Who detected that a state is wrong.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Evidence {
-    /// A majority of the nodes has another state.
+    /// A majority of the nodes has a different state.
     Majority,
-    /// The node itself, by looking at what is stored. Nobody else can confirm it.
+    /// This node found corruption in its own data. No other node can confirm it.
     OwnLook,
 }
 
-/// A cluster as a data directory knows it, and its own part in it.
+/// A data directory's record of its cluster and of its own role in it.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Formation {
     /// The cluster's random id.
@@ -68,7 +68,7 @@ pub struct Formation {
     /// The members that the cluster was formed with, or that were known when this node joined:
     /// name to Raft id and address (`host:port`).
     pub members: BTreeMap<String, (RaftId, String)>,
-    /// Whether the cluster was marked dev when it was made.
+    /// Whether the cluster was bootstrapped as a development cluster.
     pub dev: bool,
     /// Whether this node proposed the formation, and so is the one that initialises.
     pub proposer: bool,
@@ -92,7 +92,7 @@ pub(super) enum IdentityRecord {
     },
 }
 
-/// Keeps the [`Identity`] in the `log` database.
+/// Stores the [`Identity`] in the log's storage engine.
 #[derive(Clone)]
 pub struct IdentityStore {
     engine: Arc<dyn LogEngine>,
@@ -107,18 +107,19 @@ impl IdentityStore {
         Self { engine, on_fatal }
     }
 
-    /// Reads the identity. Blocks on the disk.
+    /// Reads the identity. Does blocking I/O.
     ///
     /// # Errors
-    /// A damaged record.
+    /// The record is corrupt.
     pub fn load(&self) -> io::Result<Identity> {
         Self::read(self.engine.get(Self::KEY)?, &self.engine.location())
     }
 
-    /// Reads the identity in a log that nobody has open, without reading the whole. It counts once that is opened.
+    /// Reads the identity from a log that is not open, without reading the whole log. The result is
+    /// provisional until the log is opened.
     ///
     /// # Errors
-    /// A damaged record.
+    /// The record is corrupt.
     pub fn look(disk: &dyn LogDisk) -> io::Result<Identity> {
         Self::read(disk.look(Self::KEY)?, "the log")
     }
@@ -135,10 +136,10 @@ impl IdentityStore {
         })
     }
 
-    /// Reads the identity, and refuses the disk of another cluster or node.
+    /// Reads the identity, and rejects the disk of another cluster or node.
     ///
     /// # Errors
-    /// Says whose disk it is.
+    /// The error names the disk's owner.
     pub fn load_for(&self, cluster_name: &str, node_name: &str) -> io::Result<Identity> {
         let identity = self.load()?;
         if let Some(formation) = identity.formation() {
@@ -162,10 +163,10 @@ impl IdentityStore {
         Ok(identity)
     }
 
-    /// Makes a step durable. Blocks until it is synced.
+    /// Stores the next identity, and blocks until it is synced.
     ///
     /// # Errors
-    /// Refuses a step backwards, to another cluster or to another Raft id. A failed sync is fatal.
+    /// The step goes backwards, or changes the cluster or Raft ID. A failed sync is fatal.
     pub fn save(&self, next: &Identity) -> io::Result<()> {
         check_step(&self.load()?, next).map_err(|reason| {
             io::Error::new(
@@ -183,11 +184,11 @@ impl IdentityStore {
         self.write(&stored)
     }
 
-    /// Takes back what this node alone had seen of its state, once that was found to be whole. Blocks
-    /// until it is synced. False: there is nothing of that kind to take back.
+    /// Clears a corruption marker that this node set itself, after its state was found intact. Blocks until
+    /// that is synced. Returns false if there is no such marker.
     ///
     /// # Errors
-    /// A damaged record. A failed sync is fatal.
+    /// The record is corrupt. A failed sync is fatal.
     pub fn acquit(&self) -> io::Result<bool> {
         let Identity::Disproved {
             was,
@@ -212,7 +213,7 @@ impl IdentityStore {
 }
 
 impl Identity {
-    /// The cluster and the part in it, unless the directory is empty.
+    /// The cluster record, unless the directory is empty.
     pub fn formation(&self) -> Option<&Formation> {
         match self {
             Self::Empty => None,
@@ -223,7 +224,7 @@ impl Identity {
         }
     }
 
-    /// How far it has come; it never goes back.
+    /// The position in the order of identities, which never decreases.
     fn stage(&self) -> u8 {
         match self {
             Self::Empty => 0,

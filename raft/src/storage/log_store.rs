@@ -1,20 +1,20 @@
-//! The log: openraft's `RaftLogStorage` and `RaftLogReader` over any [`LogEngine`].
+//! The Raft log: openraft's `RaftLogStorage` and `RaftLogReader` on top of a [`LogEngine`].
 //!
-//! One thread writes. It takes whatever is queued (appends, votes, truncations, purges) in order,
-//! writes all of it as one batch with one sync, and only then answers, so that concurrent proposals
-//! share a sync. Entries are in memory, and readable, as soon as `append` returns; the newest stay
-//! there within a limit of bytes, so that replication and apply rarely read the disk.
+//! One writer thread takes all queued operations (appends, votes, truncations, purges), writes them as one
+//! batch with one sync, and only then acknowledges them (group commit). Entries are readable from memory as
+//! soon as `append` returns. The newest stay cached up to a byte limit, so replication and apply rarely read
+//! the disk.
 //!
 //! Invariants:
-//! - The log has no hole, on disk or in memory; one that is found is damage.
-//! - What was acknowledged (a flush callback, a saved vote, a truncation) is durable.
-//! - What is committed is written after the entries that it names, with the next ones: by itself it is not worth
-//!   waking the thread. Only the first time it says more than how much.
-//! - All writes are serial, in the order in which openraft asked.
-//! - After a failed write nothing is written or retried: see [`OnFatal`].
+//! - The log has no gaps, on disk or in memory. A gap is corruption.
+//! - Whatever was acknowledged (a flush callback, a saved vote, a truncation) is durable.
+//! - The commit index is written after the entries that it covers, together with the next append, because it
+//!   is not worth a write of its own. Only the first one after opening is written separately.
+//! - Writes are serial, in the order in which openraft requested them.
+//! - After a failed write, nothing is written or retried; see [`OnFatal`].
 //!
-//! Keys: `entry/` and the index (big-endian), `vote`, `committed`, `purged`; the values are records
-//! as [`super::record`] frames them.
+//! The keys are `entry/` plus the big-endian index, `vote`, `committed` and `purged`. The values are framed
+//! by [`super::record`].
 
 use super::{
     engine::{Batch, Durability, LogEngine},
@@ -53,10 +53,10 @@ pub type BeforePurge = Arc<dyn Fn(LogPosition) -> BoxFuture<'static, io::Result<
 /// Hard limit on one stored entry: 32 MiB. Admission has a smaller one.
 pub const ENTRY_LIMIT_BYTES: usize = 32 * 1024 * 1024;
 
-/// The limits of a [`LogStore`], and what it calls.
+/// The limits and callbacks of a [`LogStore`].
 #[derive(Clone)]
 pub struct LogStoreOptions {
-    /// False only in tests that show what syncing is for: then nothing is synced.
+    /// Whether to sync. False only in tests that show that syncing matters.
     pub sync: bool,
     /// How many bytes of entries stay in memory after they were written.
     pub memory_limit_bytes: usize,
@@ -83,7 +83,7 @@ impl Default for LogStoreOptions {
     }
 }
 
-/// What of the log survives a power cut now.
+/// The part of the log that would survive a power cut now.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct DurableLog {
     /// The last entry, or the last purged one when there is none.
@@ -100,13 +100,13 @@ pub struct LogStore {
 }
 
 impl LogStore {
-    /// How many operations may wait to be written.
+    /// The capacity of the writer's queue, in operations.
     const QUEUE_LENGTH: usize = 1024;
 
-    /// Opens the log in `engine`. Reads every stored entry once. Blocks on the disk.
+    /// Opens the log in `engine` and verifies every stored entry. Does blocking I/O.
     ///
     /// # Errors
-    /// Names the record that is damaged or missing.
+    /// A record is corrupt or missing. The error names it.
     pub fn open(engine: Arc<dyn LogEngine>, options: LogStoreOptions) -> io::Result<Self> {
         let memory = load(&*engine)?;
         let end = watch::Sender::new(memory.end());
@@ -130,7 +130,7 @@ impl LogStore {
         })
     }
 
-    /// What of the log survives a power cut now. Other nodes compare it with what this one
+    /// The part of the log that would survive a power cut now. Peers compare it with what this node
     /// acknowledged to them.
     pub fn durable(&self) -> DurableLog {
         let memory = self.shared.lock();
@@ -145,13 +145,13 @@ impl LogStore {
         self.shared.lock().last
     }
 
-    /// One past the last entry that was appended, durable or not, and a notice of each append.
+    /// Subscribes to the index after the last appended entry, durable or not.
     pub fn end(&self) -> watch::Receiver<u64> {
         self.shared.end.subscribe()
     }
 
-    /// Whether the log has this very entry. Does not read the disk: of an old one that is not in memory
-    /// any more it tells by the last entry whether it can be there.
+    /// Whether the log contains this exact entry. It does not read the disk, so for an entry that is not
+    /// cached it only checks that the last entry makes this possible.
     pub fn holds(&self, log_id: LogId) -> bool {
         let memory = self.shared.lock();
         match memory.tail_range(log_id.index..log_id.index + 1).next() {
@@ -162,12 +162,12 @@ impl LogStore {
         }
     }
 
-    /// How large the entries are together, from the last purged one on, in bytes.
+    /// The total size of the entries that are not purged.
     pub fn log_bytes(&self) -> u64 {
         self.shared.lock().sizes_bytes
     }
 
-    /// How large the entries after `index` are together, in bytes.
+    /// The total size of the entries after `index`.
     pub fn bytes_after(&self, index: Option<u64>) -> u64 {
         let memory = self.shared.lock();
         let Some(index) = index else {
@@ -183,7 +183,8 @@ impl LogStore {
             .sum()
     }
 
-    /// The greatest index that can be purged so that the newest `bytes` stay; `None` if all do.
+    /// The highest index that can be purged while retaining the newest `bytes`; `None` if the whole log fits
+    /// in that.
     pub fn purgeable_keeping(&self, bytes: u64) -> Option<u64> {
         let memory = self.shared.lock();
         let last = memory.last?.index;
@@ -197,7 +198,7 @@ impl LogStore {
         None
     }
 
-    /// Gives the space of purged entries back to the file system. Appends go on meanwhile.
+    /// Frees the disk space of purged entries, concurrently with appends.
     ///
     /// # Errors
     /// The runtime is shutting down, or a write failed, which is fatal.
@@ -312,7 +313,7 @@ impl RaftLogStorage<LogTypes> for LogStore {
             bytes += encoded.len();
             records.push((entry, encoded));
         }
-        // One append larger than the whole queue goes through alone.
+        // An append that is larger than the whole queue is admitted alone.
         let counted = bytes.min(self.shared.options.queue_limit_bytes).max(1);
         let permit = self
             .shared
@@ -401,7 +402,7 @@ pub struct LogReader {
 }
 
 impl LogReader {
-    /// How often a read starts anew because the log was truncated or purged meanwhile.
+    /// How often a read is retried because the log was truncated or purged during it.
     const RETRIES: usize = 64;
 
     /// The entries of the range that the log holds; all of them, or the first ones within
@@ -425,7 +426,7 @@ impl LogReader {
             let shared = self.shared.clone();
             let wanted = on_disk.clone();
             let read = Runtime::spawn_blocking(move || read_entries(&*shared.engine, wanted)).await?;
-            // What was read may be of a log that is not the present one any more.
+            // The log may have been truncated or purged during the read.
             if self.shared.lock().generation != generation {
                 continue;
             }
@@ -442,7 +443,7 @@ impl LogReader {
         ))
     }
 
-    /// The entries of the range, read as they are wanted, within the limit of bytes at a time.
+    /// Streams the entries of the range lazily, in chunks of at most `read_limit_bytes`.
     fn stream(&self, range: Range<u64>) -> impl Stream<Item = io::Result<Entry>> + Send + 'static {
         let reader = self.clone();
         stream::try_unfold(range, move |range| {
@@ -514,16 +515,16 @@ struct Shared {
     options: LogStoreOptions,
     memory: Mutex<Memory>,
     queued_bytes: Arc<Semaphore>,
-    /// What records were encoded into that are written: new memory costs more than the encoding.
+    /// Encoding buffers for reuse, because allocating costs more than encoding.
     spare_buffers: Mutex<Vec<Vec<u8>>>,
     /// See [`LogStore::end`].
     end: watch::Sender<u64>,
 }
 
 impl Shared {
-    /// As many as appends are under way in a busy cluster.
+    /// The number of concurrent appends in a busy cluster.
     const SPARE_BUFFERS: usize = 4;
-    /// A larger one is not kept.
+    /// Larger buffers are not reused.
     const SPARE_BUFFER_BYTES: usize = 256 * 1024;
 
     fn lock(&self) -> MutexGuard<'_, Memory> {
@@ -534,12 +535,12 @@ impl Shared {
         self.spare_buffers.lock().expect("no holder of the lock panics")
     }
 
-    /// An empty one.
+    /// Returns an empty buffer.
     fn spare_buffer(&self) -> Vec<u8> {
         self.spare_buffers().pop().unwrap_or_default()
     }
 
-    /// Keeps a written record's buffer for another, unless the engine still has it.
+    /// Recycles a written record's buffer, unless the engine still references it.
     fn reuse(&self, record: Bytes) {
         if !record.is_unique() {
             return;
@@ -552,7 +553,7 @@ impl Shared {
         }
     }
 
-    /// Refuses everything from now on, and says so once.
+    /// Fails all further operations, and calls the fatal hook once.
     fn fail(&self, reason: &str) {
         let first = {
             let mut memory = self.lock();
@@ -571,21 +572,21 @@ impl Shared {
     }
 }
 
-/// The log as readers see it.
+/// The in-memory view of the log, which readers use.
 #[derive(Default)]
 pub(super) struct Memory {
     vote: Option<Vote>,
     pub(super) committed: Option<LogId>,
-    /// Whether it was stored since the log was opened.
+    /// Whether a commit index has been stored since the log was opened.
     is_committed_stored: bool,
-    /// What the next append takes along of it.
+    /// The commit index to write with the next append.
     unwritten_committed: Option<LogId>,
     pub(super) purged: Option<LogId>,
     /// The last entry, or the last purged one.
     pub(super) last: Option<LogId>,
-    /// As [`Self::last`], of what survives a power cut.
+    /// Like [`Self::last`], but only counting durable entries.
     durable_last: Option<LogId>,
-    /// The stored size of every entry, the last one's last.
+    /// The stored size of every entry, in log order.
     sizes: VecDeque<u32>,
     sizes_bytes: u64,
     /// The newest entries.
@@ -613,7 +614,7 @@ impl Memory {
         }
     }
 
-    /// There must be no hole; only the first entry of an empty log may have any index.
+    /// Rejects an append that would leave a gap. The first entry of an empty log may have any index.
     fn check_follows(&self, indexes: impl Iterator<Item = u64>) -> io::Result<()> {
         let mut next = if self.sizes.is_empty() {
             None
@@ -683,7 +684,7 @@ impl Memory {
         self.last = self.last.max(self.purged);
     }
 
-    /// Forgets the oldest entries that were written, down to the limit.
+    /// Evicts the oldest written entries until the cache is within the limit.
     fn shrink(&mut self, limit_bytes: usize) {
         while self.tail_bytes > limit_bytes
             && self
@@ -730,7 +731,7 @@ impl Memory {
         start..limited
     }
 
-    /// The index from which on every entry is in memory.
+    /// The first index that is cached in memory.
     fn tail_from(&self) -> u64 {
         self.end() - self.tail.len() as u64
     }
@@ -748,14 +749,14 @@ impl Memory {
     }
 }
 
-/// The thread that writes; ended, with all that was queued written, when the store is dropped.
+/// The writer thread. When the store is dropped, it writes what is queued and exits.
 struct Writer {
-    // Dropped before the thread, which ends then.
+    // Dropped first, which makes the thread exit.
     sender: mpsc::Sender<Operation>,
     _thread: DedicatedThread,
 }
 
-/// What the writer is asked.
+/// A request to the writer thread.
 enum Operation {
     Append(Append),
     SaveVote {
@@ -783,12 +784,12 @@ struct Append {
     records: Vec<(u64, Bytes)>,
     bytes: usize,
     sequence: u64,
-    /// The last entry after this.
+    /// The log's last entry after this append.
     last: Option<LogId>,
-    /// What was committed before this, if that was not written yet.
+    /// The commit index, if it has not been written yet.
     committed: Option<LogId>,
     callback: IOFlushed<LogTypes>,
-    /// Room in the queue, given back when this is dropped.
+    /// This append's share of the queue's byte limit.
     _permit: OwnedSemaphorePermit,
 }
 
@@ -811,7 +812,7 @@ async fn write_all(shared: Arc<Shared>, mut queue: mpsc::Receiver<Operation>) {
     if committed.is_some() && shared.lock().check_not_failed().is_ok() {
         let mut batch = Batch::default();
         Operation::SaveCommitted { committed }.write_into(&mut batch);
-        // A majority knows it: no reason to fail at a stop.
+        // The cluster knows the commit index, so this need not fail the shutdown.
         if let Err(error) = shared.engine.write(batch, Durability::Buffered) {
             tracing::warn!(%error, "the log does not say how far it was committed");
         }
@@ -868,7 +869,7 @@ fn write_batch(shared: &Shared, operations: Vec<Operation>, bytes: usize) {
             Operation::SaveVote { reply, .. }
             | Operation::Truncate { reply, .. }
             | Operation::Purge { reply, .. } => {
-                // Whoever asked may have gone; what was asked is done.
+                // The caller may be gone; the operation is done anyway.
                 let _ = reply.send(result());
             }
         }
@@ -892,10 +893,10 @@ impl Operation {
         }
     }
 
-    /// A purge needs no sync: what it deletes is in the durable state, and comes back harmlessly. One
-    /// that moves the log's end does: other nodes hear of that end, and a log that ends earlier after
-    /// a power cut would be taken for a reverted disk. What is committed may be forgotten: a leader
-    /// tells it again.
+    /// A purge needs no sync: the purged entries are in the durable state, and harmless if they reappear. A
+    /// purge that advances the log's end does need one, because peers learn of that end, and a shorter log
+    /// after a power cut would look like a reverted disk. The commit index may be lost, because the leader
+    /// sends it again.
     fn must_be_synced(&self) -> bool {
         match self {
             Self::Append(_) | Self::SaveVote { .. } | Self::Truncate { .. } => true,
@@ -1010,7 +1011,7 @@ pub(super) fn open_entry(value: &[u8], index: u64, location: &str) -> io::Result
     })
 }
 
-/// Stores the vote of a log that nobody has open as one: durable when this returns.
+/// Durably stores the vote in an engine that no [`LogStore`] has open.
 pub(crate) fn save_first_vote(engine: &dyn LogEngine, vote: &Vote) -> io::Result<()> {
     let mut batch = Batch::default();
     batch.put(VOTE_KEY, record::seal(&VoteRecord::from(vote)));
@@ -1072,7 +1073,7 @@ pub(super) fn read_entries(engine: &dyn LogEngine, range: Range<u64>) -> io::Res
     Ok(entries)
 }
 
-/// Reads what is stored, and checks every record and that no entry is missing.
+/// Loads the log's metadata, and verifies every record and that no entry is missing.
 pub(super) fn load(engine: &dyn LogEngine) -> io::Result<Memory> {
     let location = engine.location();
     let mut memory = Memory::default();

@@ -1,7 +1,8 @@
-//! What survives: the log, the vote, the identity of a data directory, and the state's snapshots.
+//! Durable storage: the log, the vote, the data directory's identity, and snapshots of the state.
 //!
-//! Two databases: `log` (entries, vote, identity; synced as openraft demands) and `state` (the state
-//! machine's own, written without a sync; the log is its durable copy until it is flushed).
+//! There are two stores. `log` has the entries, the vote and the identity, and is synced as openraft
+//! requires. `state` belongs to the state machine and is written without syncs; the log is its durable copy
+//! until it is flushed.
 
 pub mod abandoned_log;
 pub mod background_writes;

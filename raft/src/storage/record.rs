@@ -1,15 +1,15 @@
-//! The frame of every record in the `log` database, in files beside it and in backups:
-//! `[codec record][crc32c of it: u32, little-endian]`.
+//! Checksummed records, as used in the log, in small files of the data directory and in backups: `[codec
+//! record][its crc32c: u32, little-endian]`.
 //!
-//! The codec gives the format version, the checksum says whether the disk still holds what was
-//! written. A record that does not match is never interpreted.
+//! The codec supplies the format version, and the checksum detects corruption. A record with a wrong checksum
+//! is never decoded.
 
 use crate::codec;
 use serde::{Serialize, de::DeserializeOwned};
 use std::io;
 
 const CHECKSUM_BYTES: usize = 4;
-/// Room for most records beside what they carry.
+/// Enough capacity for the overhead of most records.
 const MOST_OTHER_BYTES: usize = 128;
 
 /// Encodes a record with its checksum.
@@ -19,7 +19,8 @@ pub fn seal<T: Serialize>(record: &T) -> Vec<u8> {
     bytes
 }
 
-/// As [`seal`], into an empty buffer, for a record with so many bytes in it: they are copied once.
+/// Like [`seal`], into an empty buffer. It reserves space for `content_bytes` up front, so that the content
+/// is copied only once.
 pub fn seal_into<T: Serialize>(record: &T, content_bytes: usize, bytes: &mut Vec<u8>) {
     bytes.reserve(content_bytes + MOST_OTHER_BYTES);
     codec::encode_into(record, bytes);

@@ -1,7 +1,7 @@
-//! The log's bytes in memory, on a machine whose power can be cut and whose disk can fail.
+//! An in-memory log engine that simulates power cuts and disk failures.
 //!
-//! Invariant: after [`SimulatedEngine::crash`] exactly what a synced write covered is left, and
-//! nothing can be written through the handles from before.
+//! Invariant: after [`SimulatedEngine::crash`], exactly the synced writes remain, and old handles cannot
+//! write.
 
 use super::engine::{Batch, Change, Durability, LogDisk, LogEngine, Visit};
 use bytes::Bytes;
@@ -13,21 +13,21 @@ use std::{
     sync::{Arc, Mutex, MutexGuard},
 };
 
-/// The [`LogDisk`] of a simulated machine. It outlives the node, and remembers what a power cut leaves.
+/// A simulated [`LogDisk`]. It outlives the node, and retains what would survive a power cut.
 #[derive(Default)]
 pub struct SimulatedDisk {
     engine: Mutex<SimulatedEngine>,
 }
 
 impl SimulatedDisk {
-    /// Cuts the power: what has the log open cannot write any more, and the next start finds exactly
-    /// what was synced.
+    /// Simulates a power cut: open handles can no longer write, and the next start finds exactly what was
+    /// synced.
     pub fn crash(&self) {
         let mut engine = self.lock();
         *engine = engine.crash();
     }
 
-    /// The log as it is now.
+    /// Returns a handle to the current engine.
     pub fn engine(&self) -> SimulatedEngine {
         self.lock().clone()
     }
@@ -51,14 +51,14 @@ impl LogDisk for SimulatedDisk {
         !self.engine().lock().present.is_empty()
     }
 
-    /// What is set aside is gone.
+    /// Discards the log.
     fn set_aside(&self, _folder: &Path) -> io::Result<()> {
         *self.lock() = SimulatedEngine::default();
         Ok(())
     }
 }
 
-/// A [`LogEngine`] for tests and simulations. Clones share the same machine.
+/// A [`LogEngine`] for tests and simulations. Clones share the same data.
 #[derive(Clone, Default)]
 pub struct SimulatedEngine {
     machine: Arc<Mutex<Machine>>,
@@ -68,17 +68,18 @@ pub struct SimulatedEngine {
 struct Machine {
     /// What reads see.
     present: BTreeMap<Bytes, Bytes>,
-    /// What a power cut leaves.
+    /// What survives a power cut.
     durable: BTreeMap<Bytes, Bytes>,
     /// How many synced writes there were.
     syncs: u64,
     fail_next_sync: bool,
-    /// Why nothing works any more.
+    /// Why all writes fail, if they do.
     stopped: Option<&'static str>,
 }
 
 impl SimulatedEngine {
-    /// Cuts the power: returns the engine as the next start finds it. This one is of no use any more.
+    /// Simulates a power cut, and returns the engine as the next start finds it. Writes through this one fail
+    /// from now on.
     pub fn crash(&self) -> Self {
         let mut machine = self.lock();
         machine.stopped = Some("the power is cut");
@@ -93,7 +94,7 @@ impl SimulatedEngine {
         }
     }
 
-    /// Makes the next synced write fail. What it wrote is gone; every later write fails too.
+    /// Makes the next synced write fail and lose its data. Every later write fails too.
     pub fn fail_next_sync(&self) {
         self.lock().fail_next_sync = true;
     }
@@ -198,7 +199,7 @@ mod tests {
         };
         let holds = |key: &[u8]| disk.engine().get(key).unwrap().is_some();
         write(b"a");
-        // The process ended, and the next one opens it.
+        // Not synced, so the power cut loses it.
         write(b"b");
         disk.crash();
         assert!(holds(b"a"));

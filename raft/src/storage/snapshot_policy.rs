@@ -1,11 +1,11 @@
-//! When a snapshot is taken, and how much of the log is kept.
+//! Decides when to take a snapshot and how much of the log to purge.
 //!
-//! Both follow bytes and time, never a count of entries; openraft's own policies are off
-//! (`SnapshotPolicy::Never`, and nothing is purged unless we ask).
+//! Both depend on bytes and time, never on a count of entries. openraft's own policies are disabled
+//! (`SnapshotPolicy::Never`, and no automatic purging).
 //!
-//! Invariants: only what the current snapshot contains is purged. The log is kept until a
-//! follower, and whoever is receiving a snapshot, can go on from it, unless the log would exceed
-//! its limit; that is farther off for who answers than for who is silent.
+//! Invariants: only entries in the current snapshot are purged. Entries that a follower or the receiver of a
+//! snapshot still needs are retained, up to a size limit. Responding followers get a higher limit (the "far
+//! limit") than silent ones.
 
 use super::{
     log_store::LogStore, snapshot_store::SnapshotStore, space::SpaceGate,
@@ -19,20 +19,20 @@ use tokio::{
     time::{Instant, MissedTickBehavior},
 };
 
-/// The least time between two snapshots that replace damaged ones: a disk that spoils one spoils the
-/// next as well.
+/// The minimum interval between snapshots that replace corrupt ones, because a bad disk corrupts the next one
+/// too.
 const REPLACE_EVERY: Duration = Duration::from_secs(30);
 
-/// A snapshot that was asked for is asked for again only after this time: it is being built.
+/// How long a requested snapshot is assumed to be in progress before it is requested again.
 const ASK_AGAIN_AFTER: Duration = Duration::from_secs(30);
 
-/// A follower that was not heard for so long is silent.
+/// A follower counts as silent after this long without a response.
 const SILENT_AFTER: Duration = Duration::from_secs(5);
 
-/// The farther limit is at most so many times the ordinary one.
+/// The far limit is at most this multiple of the ordinary limit.
 const FAR_LIMITS: u64 = 4;
 
-/// So much log is worth keeping behind the smallest snapshot.
+/// The amount of log that is worth retaining however small the snapshot is.
 const WORTH_KEEPING_BYTES: u64 = 16 * 1024 * 1024;
 
 /// The limits of the policy.
@@ -42,14 +42,13 @@ pub struct SnapshotPolicyOptions {
     pub after_log_bytes: u64,
     /// A snapshot is taken when so much time passed since the last one and the log grew at all.
     pub after: Duration,
-    /// How many bytes of log are kept at least, for followers that fall a little behind; fewer behind a small
-    /// snapshot.
+    /// How many bytes of log are always retained, for followers that lag slightly. Less is retained if the
+    /// snapshot is small.
     pub keep_log_bytes: u64,
-    /// How many bytes of log are kept at most for the sake of followers; for those that answer twice as many
-    /// as the snapshot has, where that is more and the disk has room. More than `after_log_bytes` and
-    /// `keep_log_bytes` together.
+    /// The maximum bytes of log retained for followers. For responding followers it rises to twice the
+    /// snapshot's size, if the disk has space. It must exceed `after_log_bytes` plus `keep_log_bytes`.
     pub log_limit_bytes: u64,
-    /// How often the log is looked at.
+    /// How often the policy is evaluated.
     pub check_every: Duration,
 }
 
@@ -65,8 +64,8 @@ impl Default for SnapshotPolicyOptions {
     }
 }
 
-/// Takes snapshots and purges the log of one node. Runs until openraft stops or it is dropped. `purging` hears
-/// up to where the log is purged: openraft waits with it for every stream of entries that began earlier.
+/// Takes snapshots and purges the log, until openraft stops or the future is dropped. The purge index is
+/// published on `purging`, because openraft delays a purge until earlier replication streams have ended.
 pub async fn run(
     raft: Raft,
     log: LogStore,
@@ -93,8 +92,8 @@ pub async fn run(
             let now = Instant::now();
             asked = Some((observed.snapshot, now));
             replaced = if is_damaged { Some(now) } else { replaced };
-            // Applies wait for a checkpoint, which writes out what it does not find on the disk, but not for this.
-            // The first time takes seconds; the second leaves what came in a part of one.
+            // A checkpoint blocks apply while it writes unflushed data, but a flush does not. The first flush
+            // can take seconds, and the second leaves only a fraction of a second's writes.
             for _ in 0..2 {
                 if let Err(error) = machine.flush().await {
                     return not_durable(&error);
@@ -104,14 +103,14 @@ pub async fn run(
         } else {
             Ok(())
         };
-        // In steps: each purge syncs the log, and gives back whole segments only.
+        // Purge in large steps, because each purge syncs the log and frees only whole segments.
         let worth_purging = |index: &u64| {
             let purged_bytes = log.log_bytes().saturating_sub(log.bytes_after(Some(*index)));
             purged_bytes >= observed.kept_bytes / 2
         };
         let purged = match observed.purge_up_to().filter(worth_purging) {
             Some(index) => {
-                // Done here, so that openraft's own loop does not wait for the disk when it purges.
+                // Flush here, so that openraft's main loop does not wait for the disk when it purges.
                 if let Err(error) = machine.flush_to(index).await {
                     return not_durable(&error);
                 }
@@ -133,36 +132,38 @@ pub async fn run(
     }
 }
 
-/// Fatal, and never tried again: nothing may be purged any more.
+/// A failed flush is fatal and never retried, so nothing more may be purged.
 fn not_durable(error: &io::Error) {
     tracing::error!(%error, "the state could not be made durable; the log is kept");
 }
 
 impl SnapshotPolicyOptions {
-    /// How many bytes of log are kept at least behind a snapshot of this size. Whoever lacks more than a part
-    /// of what that has is brought up to date by it sooner than by the log.
+    /// The minimum bytes of log to retain with a snapshot of this size. A follower that lags by more than a
+    /// fraction of the snapshot catches up faster from the snapshot than from the log.
     fn keep_log_with(&self, snapshot_bytes: u64) -> u64 {
         let worth_bytes = (snapshot_bytes / 8).max(WORTH_KEEPING_BYTES);
         self.keep_log_bytes.min(worth_bytes)
     }
 
-    /// How many bytes of log are kept at most for followers that answer, beside a snapshot of this size.
-    /// Until it is sent, read and installed, the log may grow by as much as it has; a follower that could
-    /// not go on from there would be sent one after another. Half of what the log and the disk's spare bytes
-    /// are together is left to everything else, and a start, which reads the whole log, must not take minutes.
+    /// The maximum bytes of log to retain for responding followers, with a snapshot of this size.
+    ///
+    /// While the snapshot is sent, verified and installed, the log can grow by as much as its size. A
+    /// follower that could not continue from the log would be sent one snapshot after another. The limit is
+    /// capped at half of the log plus the spare disk space, and also so that startup, which reads the whole
+    /// log, does not take minutes.
     fn far_limit_with(&self, snapshot_bytes: u64, log_bytes: u64, spare_bytes: impl FnOnce() -> u64) -> u64 {
         let farthest_bytes = self.log_limit_bytes.saturating_mul(FAR_LIMITS);
         let wanted_bytes = snapshot_bytes.saturating_mul(2).min(farthest_bytes);
         if wanted_bytes <= self.log_limit_bytes {
             return self.log_limit_bytes;
         }
-        // The sum stays as it is while the log grows into the spare bytes.
+        // This sum stays constant as the log grows into the spare space.
         let room_bytes = log_bytes.saturating_add(spare_bytes()) / 2;
         wanted_bytes.min(room_bytes).max(self.log_limit_bytes)
     }
 }
 
-/// Looks at what the policy decides by, and remembers what one look does not show.
+/// Samples the policy's inputs, and tracks those that depend on earlier samples.
 struct Observer<'n> {
     raft: &'n Raft,
     log: &'n LogStore,
@@ -212,7 +213,8 @@ impl<'n> Observer<'n> {
             .filter(|(id, _)| **id != metrics.id)
             .filter_map(|(id, matched)| Some((answers(id), (*matched)?.index)))
             .partition(|(answers, _)| *answers);
-        // Whoever has just received a snapshot has not said yet that it goes on from there.
+        // Include the previous sample's receivers: one that has just finished has not reported its position
+        // yet.
         let receiving = self.snapshots.superseded_in_use();
         let receivers = receiving.iter().chain(&self.receiving_before);
         let needed_from = answering
@@ -241,7 +243,7 @@ impl<'n> Observer<'n> {
     }
 }
 
-/// What the policy decides by. Indexes and bytes.
+/// One sample of the policy's inputs, as log indexes and byte counts.
 #[derive(Clone, Debug, Default)]
 struct Observed {
     applied: Option<u64>,
@@ -249,16 +251,16 @@ struct Observed {
     purged: Option<u64>,
     grown_bytes: u64,
     since_snapshot: Duration,
-    /// The least that is kept of the log.
+    /// The minimum bytes of log to retain.
     kept_bytes: u64,
-    /// What may go so that this is kept.
+    /// The highest index that can be purged while retaining `kept_bytes`.
     purgeable: Option<u64>,
-    /// What must go so that the limit is kept, and the farther one.
+    /// The index up to which the log exceeds the ordinary limit, and likewise for the far limit.
     beyond_limit: Option<u64>,
     beyond_far_limit: Option<u64>,
-    /// Where followers that answer, and receivers of snapshots, go on from: they need every later entry.
+    /// The positions of responding followers and of snapshot receivers, which need every later entry.
     needed_from: Vec<u64>,
-    /// The same of followers that are silent.
+    /// The positions of silent followers.
     silent_from: Vec<u64>,
 }
 
@@ -271,7 +273,7 @@ impl Observed {
 
     fn purge_up_to(&self) -> Option<u64> {
         let snapshot = self.snapshot?;
-        // Whoever is behind the purged log needs a snapshot anyway.
+        // A follower behind the purged index needs a snapshot anyway.
         let is_served = |from: &u64| self.purged.is_none_or(|purged| *from >= purged);
         let first = |needed: &[u64]| needed.iter().copied().filter(is_served).min();
         let (needed, silent) = (first(&self.needed_from), first(&self.silent_from));
@@ -356,7 +358,7 @@ mod tests {
         assert_eq!(limit(1500, 800, 20_000), 3000);
         assert_eq!(limit(90_000, 800, 90_000), 4000);
         assert_eq!(limit(1500, 800, 0), 1000);
-        // It stays where it is while the log grows towards it.
+        // The limit stays constant while the log grows towards it.
         for log in (0..=4400).step_by(100) {
             assert_eq!(limit(1500, log, 4400 - log), 2200);
         }

@@ -1,10 +1,10 @@
-//! The snapshots of the state that this node keeps, as directories of files.
+//! Stores a node's snapshots, each as a directory of files.
 //!
-//! There is one current snapshot, named by the file `current`, which is replaced atomically. Others
-//! are deleted as soon as nobody sends them any more; what a crash left over is deleted at start.
+//! The file `current` names the current snapshot, and is replaced atomically. Older snapshots are deleted
+//! once they are no longer being sent, and leftovers of a crash are deleted at startup.
 //!
-//! Invariant: what `current` names is complete and synced. A snapshot is only a copy of the state,
-//! so a damaged one is reported with its file's name and thrown away; a new one is taken.
+//! Invariant: the snapshot that `current` names is complete and synced. A snapshot is only a copy of the
+//! state, so a corrupt one is logged, discarded and replaced.
 
 use super::{
     durable_directory::{make_durable, replace_file, sync_directory},
@@ -27,7 +27,7 @@ use std::{
     },
 };
 
-/// The snapshots in a directory of their own. Clones share it.
+/// A directory of snapshots. Clones share it.
 #[derive(Clone)]
 pub struct SnapshotStore {
     shared: Arc<Shared>,
@@ -36,18 +36,18 @@ pub struct SnapshotStore {
 struct Shared {
     directory: PathBuf,
     kept: Mutex<Kept>,
-    /// Makes names unique within this process; leftovers of others are deleted at start.
+    /// A counter that makes directory names unique within this process.
     named: AtomicU64,
 }
 
 #[derive(Default)]
 struct Kept {
     current: Option<(SnapshotMeta, SnapshotData)>,
-    /// Snapshots that were current once and may still be being sent.
+    /// Previous snapshots that may still be being sent.
     superseded: Vec<(LogPosition, Weak<SnapshotDirectory>)>,
 }
 
-/// What the file `current` says.
+/// The content of the file `current`.
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct CurrentRecord {
     directory_name: String,
@@ -67,8 +67,8 @@ pub struct SnapshotFile {
     pub crc32c: u32,
 }
 
-/// A handle to a snapshot's directory, which stays while a handle exists. This is what openraft
-/// passes around.
+/// A reference-counted handle to a snapshot's directory. This is the snapshot data that openraft passes
+/// around.
 #[derive(Clone, Debug)]
 pub struct SnapshotData {
     directory: Arc<SnapshotDirectory>,
@@ -80,7 +80,7 @@ pub struct SnapshotData {
 struct SnapshotDirectory {
     path: PathBuf,
     keep: AtomicBool,
-    /// Shared with the snapshot before it, with which it may have files in common.
+    /// Shared with the previous snapshot, because the two may have hard-linked files in common.
     damaged: Arc<AtomicBool>,
     verified: AtomicBool,
 }
@@ -88,8 +88,7 @@ struct SnapshotDirectory {
 impl SnapshotStore {
     const CURRENT: &str = "current";
 
-    /// Opens the snapshots in `directory`, makes it if there is none, and deletes what a crash left
-    /// over. Blocks on the disk.
+    /// Opens or creates the snapshot directory, and deletes leftovers of a crash. Does blocking I/O.
     ///
     /// # Errors
     /// The directory cannot be read or written.
@@ -137,11 +136,11 @@ impl SnapshotStore {
         })
     }
 
-    /// An empty directory to receive another node's snapshot into. It is deleted with the last
-    /// handle; installing copies (links) what it needs. Blocks on the disk.
+    /// Creates an empty directory to receive a snapshot into. It is deleted with the last handle, so
+    /// installation links or copies its files. Does blocking I/O.
     ///
     /// # Errors
-    /// The directory cannot be made.
+    /// The directory cannot be created.
     pub fn incoming(&self) -> io::Result<SnapshotData> {
         let path = self.unused_path("incoming");
         fs::create_dir(&path)?;
@@ -151,12 +150,12 @@ impl SnapshotStore {
         })
     }
 
-    /// The current snapshot, also while it is known to be damaged and not replaced yet.
+    /// The current snapshot, even if it is known to be corrupt.
     pub fn current(&self) -> Option<(SnapshotMeta, SnapshotData)> {
         self.lock().current.clone()
     }
 
-    /// Whether the current snapshot turned out to be damaged: another is to be taken.
+    /// Whether the current snapshot is corrupt and must be replaced.
     pub(super) fn is_current_damaged(&self) -> bool {
         self.current().is_some_and(|(_, data)| data.is_damaged())
     }
@@ -166,8 +165,8 @@ impl SnapshotStore {
         self.current().map_or(0, |(_, data)| data.size_bytes())
     }
 
-    /// The positions of former snapshots that are still being sent: whoever receives one goes on
-    /// from there.
+    /// The positions of previous snapshots that are still being sent. Their receivers need the log from
+    /// there.
     pub fn superseded_in_use(&self) -> Vec<LogPosition> {
         let mut kept = self.lock();
         kept.superseded
@@ -175,12 +174,12 @@ impl SnapshotStore {
         kept.superseded.iter().map(|(position, _)| *position).collect()
     }
 
-    /// Where a checkpoint can be taken into: a path where nothing is.
+    /// An unused path for a new checkpoint.
     pub(super) fn checkpoint_path(&self) -> PathBuf {
         self.unused_path("snapshot")
     }
 
-    /// Copies a received snapshot to a place of its own, by links where the file system allows it.
+    /// Copies a received snapshot to a new directory, with hard links if possible.
     pub(super) fn copy_in(&self, received: &SnapshotData) -> io::Result<PathBuf> {
         let path = self.checkpoint_path();
         fs::create_dir(&path)?;
@@ -188,17 +187,15 @@ impl SnapshotStore {
         Ok(path)
     }
 
-    /// A copy of a snapshot to look at, for looking leaves files. It is deleted with the last handle.
-    /// Blocks on the disk.
+    /// Makes a temporary copy of a snapshot for verification, which creates files in it. Does blocking I/O.
     pub(crate) fn copy_to_look_at(&self, snapshot: &SnapshotData) -> io::Result<SnapshotData> {
         let copy = self.incoming()?;
         link_files(snapshot.directory(), copy.directory())?;
         Ok(copy)
     }
 
-    /// Syncs a complete checkpoint in a directory of this store, makes it the current snapshot and
-    /// forgets the former one; unless that is a later one, which was installed meanwhile. Blocks on the
-    /// disk.
+    /// Syncs a complete checkpoint in this store and makes it the current snapshot, unless a later one was
+    /// installed in the meantime. Does blocking I/O.
     pub(super) fn record(&self, checkpoint: &Checkpoint) -> io::Result<(SnapshotMeta, SnapshotData)> {
         let former = self.current().map(|(_, data)| data);
         let former = former.filter(|former| !former.is_damaged());
@@ -222,7 +219,7 @@ impl SnapshotStore {
             .as_ref()
             .is_some_and(|(current, _)| current.last_log_id > meta.last_log_id);
         if !is_late {
-            // Also where the replacement fails half-way: the next start deletes what is not wanted.
+            // Keep it even if the replacement fails halfway. The next start deletes whichever is not current.
             data.directory.keep.store(true, Ordering::Relaxed);
             replace_file(&self.shared.directory, Self::CURRENT, &sealed)?;
             if let Some((former, former_data)) = kept.current.replace((meta.clone(), data.clone())) {
@@ -257,7 +254,8 @@ impl SnapshotData {
         &self.directory.path
     }
 
-    /// The files to send, with what they must be. Empty for a snapshot that is being received.
+    /// The files to send, with their expected sizes and checksums. Empty for a snapshot that is being
+    /// received.
     pub fn files(&self) -> &[SnapshotFile] {
         &self.files
     }
@@ -267,7 +265,7 @@ impl SnapshotData {
         self.files.iter().map(|file| file.size_bytes).sum()
     }
 
-    /// What was recorded of the file that this path is another link to.
+    /// This snapshot's record of the file to which `path` is a hard link, if there is one.
     fn same_file(&self, path: &Path) -> Option<&SnapshotFile> {
         let name = path.file_name()?.to_str()?;
         let recorded = self.files.iter().find(|file| file.name == name)?;
@@ -280,26 +278,25 @@ impl SnapshotData {
             .then_some(recorded)
     }
 
-    /// Whoever sends it found that a file is not what was recorded: it is never sent again, and a
-    /// new one is taken in its place.
+    /// Marks the snapshot as corrupt because a file does not match its checksum. It is never sent again, and
+    /// a new one is taken.
     pub fn report_damage(&self, file_name: &str) {
         let file = self.directory.path.join(file_name);
         tracing::error!(file = %file.display(), "the snapshot file is damaged; a new snapshot will be taken");
         self.directory.damaged.store(true, Ordering::Relaxed);
     }
 
-    /// A look at it found that it is not the copy of a state that it claims to be, although its files
-    /// are what was recorded: as above.
+    /// Marks the snapshot as corrupt because verification failed, although its files match their checksums.
     pub fn report_disproved(&self) {
         self.directory.damaged.store(true, Ordering::Relaxed);
     }
 
-    /// Whether it must not be sent.
+    /// Whether the snapshot is corrupt and must not be sent.
     pub fn is_damaged(&self) -> bool {
         self.directory.damaged.load(Ordering::Relaxed)
     }
 
-    /// Whether it was found to be what it claims to be.
+    /// Whether the snapshot has passed verification.
     pub(crate) fn is_verified(&self) -> bool {
         self.directory.verified.load(Ordering::Acquire)
     }
@@ -343,7 +340,7 @@ fn link_files(from: &Path, to: &Path) -> io::Result<()> {
 }
 
 impl CurrentRecord {
-    /// The snapshot that it describes, in its directory. Fails where the membership cannot be decoded.
+    /// Converts the record to a snapshot in `directory`. Fails if the membership cannot be decoded.
     fn into_snapshot(self, directory: SnapshotDirectory) -> io::Result<(SnapshotMeta, SnapshotData)> {
         let last_membership = stored_membership(self.membership.as_ref()).map_err(|error| {
             io::Error::new(
@@ -392,9 +389,9 @@ fn read_current(directory: &Path) -> io::Result<Option<CurrentRecord>> {
     Ok(Some(record))
 }
 
-/// Syncs every file and the directories, and says what the files are. A file that is the very same as
-/// one of the former snapshot (another link to it) was read and synced for that, and nobody has changed
-/// it since: so the work follows what is new, not how large the state is.
+/// Syncs a snapshot's files and directory, and returns their sizes and checksums. A hard link to a file of
+/// the previous snapshot is immutable and already synced, so it is skipped. The work is proportional to the
+/// new data, not to the size of the state.
 fn sync_files(directory: &Path, former: Option<&SnapshotData>) -> io::Result<Vec<SnapshotFile>> {
     let mut files = Vec::new();
     for entry in fs::read_dir(directory)? {
@@ -507,18 +504,18 @@ mod tests {
                 fs::write(directory.join("new"), "new").unwrap();
             })
         };
-        // It spoils on the disk: what it should be is still told, so that whoever sends it finds that out.
+        // The file is corrupted on disk. The original checksum carries over, so a sender detects that.
         fs::write(first.directory().join("state"), "state at 6").unwrap();
         let second = link(6);
         assert_eq!(second.files()[0].name, "new");
         assert_eq!(second.files()[1], first.files()[0]);
-        // Whoever still sends the first one finds it out, for the second as well.
+        // A sender of the first snapshot detects it, which also marks the second.
         first.report_damage("state");
         assert!(second.is_damaged() && store.is_current_damaged());
         let third = link(7);
         assert!(!third.is_damaged());
         assert_ne!(third.files()[1], first.files()[0]);
-        // Another file of that name and size is another one.
+        // A different file with the same name and size gets its own checksum.
         let fourth = take(&store, 8);
         assert_eq!(fourth.files()[0].size_bytes, third.files()[1].size_bytes);
         assert_ne!(fourth.files()[0], third.files()[1]);

@@ -1,24 +1,22 @@
-//! Free space: checked before openraft sees an entry.
+//! Admission control by free disk space, applied before openraft sees an entry.
 //!
-//! Below the first reserve a node takes no ordinary entries; the second, smaller one is for what
-//! frees space (deletions, pruning) or keeps the cluster going (blank and membership entries), so
-//! that a majority of full disks can be emptied. It resumes by itself.
+//! Below the first reserve, a node rejects ordinary entries. Down to a second, smaller reserve it still
+//! accepts *relieving* entries: those that free space (deletions, pruning) or keep the cluster running (blank
+//! and membership entries). So a majority of full disks can be emptied. The node resumes automatically.
 //!
-//! An ordinary entry that a leader appended just before the disks fell below their reserve must not
-//! stand in the way of what frees them: a log has one order. Therefore a leader that proposes nothing
-//! but relieving entries any more, because of its own disk or of a majority's, says so with its
-//! appends (it *drains*), and below the first reserve a node takes what such a leader brings, ordinary
-//! entries too, until a third of what lies between the reserves is used up.
+//! The log is ordered, so an ordinary entry appended just before the disks filled up could block the
+//! relieving ones behind it. Therefore a leader that proposes only relieving entries, because of its own disk
+//! or a majority's, flags its appends as *draining*. Below the first reserve, a follower accepts ordinary
+//! entries from a draining leader until a third of the space between the reserves is used.
 //!
-//! This cannot fill the disk. While a leader drains, the ordinary entries that it holds do not become
-//! more, and what a follower lacks of them is bounded by what a leader has in flight; but the bound does
-//! not rest on that. The space is measured afresh for each such append. An entry is written twice
-//! at most: to the log, and later to a table of the state. The first shows in the next measurement, and the other is
-//! no larger: when a third is used up, at most another is still to come.
-//! So the last reserve stays, but for what was in memory by then: what one connection's window holds (32 MiB)
-//! and what the state had not written out (some 90 MiB).
+//! This cannot fill the disk. A draining leader adds no ordinary entries, but the bound does not depend on
+//! that: free space is measured again for each such append. An entry is written at most twice, to the log and
+//! later to a table of the state. The first write shows in the next measurement, and the second is no larger,
+//! so when a third is used, at most another third is still to come. The second reserve stays free, except for
+//! data that was already in memory: one connection's window (32 MiB) and the state's unflushed writes (about
+//! 90 MiB).
 //!
-//! Invariant: nothing that openraft has accepted is refused here, so that the log keeps no hole.
+//! Invariant: nothing that openraft has accepted is rejected here, so the log never has a gap.
 
 use crate::{metric_definitions as metric, types::Payload};
 use bytes::Bytes;
@@ -30,31 +28,31 @@ use std::{
 };
 use tokio::sync::watch;
 
-/// The environment variable that names a file with the free space in bytes, as a decimal number, to
-/// be believed instead of the file system. For tests of whole processes.
+/// For tests of whole processes: the environment variable that names a file with the free bytes as a decimal
+/// number, which overrides the file system.
 pub const FIGURE_FILE_VARIABLE: &str = "CONCLAVE_TEST_FREE_SPACE_FILE";
 
-/// Says how much space is free.
+/// Measures free disk space.
 pub trait SpaceProbe: Send + Sync + 'static {
-    /// Free space in bytes, as far as this process may use it.
+    /// The free bytes available to this process.
     ///
     /// # Errors
-    /// It cannot be determined now.
+    /// The free space cannot be determined at the moment.
     fn free_bytes(&self) -> io::Result<u64>;
 }
 
-/// Asks the file system of a path.
+/// Queries the file system that contains a path.
 pub struct FileSystemProbe {
     path: PathBuf,
 }
 
-/// Believes a file that holds a decimal number of bytes.
+/// Reads the free bytes from a file, as a decimal number.
 pub struct FigureFileProbe {
     path: PathBuf,
 }
 
-/// The probe for a data directory: the figure in the file that is given or that
-/// [`FIGURE_FILE_VARIABLE`] names, else the file system's.
+/// Returns the probe for a data directory: `figure_file`, or the file that [`FIGURE_FILE_VARIABLE`] names, or
+/// otherwise the file system.
 pub fn probe_for(data_directory: &Path, figure_file: Option<PathBuf>) -> Arc<dyn SpaceProbe> {
     match figure_file.or_else(|| std::env::var_os(FIGURE_FILE_VARIABLE).map(PathBuf::from)) {
         Some(path) => Arc::new(FigureFileProbe { path }),
@@ -92,7 +90,7 @@ pub struct Reserves {
 }
 
 impl Reserves {
-    /// Down to here a draining leader's ordinary entries are taken.
+    /// The free space down to which a draining leader's ordinary entries are accepted.
     pub fn draining_bytes(self) -> u64 {
         self.ordinary_bytes - self.ordinary_bytes.saturating_sub(self.relieving_bytes) / 3
     }
@@ -107,16 +105,16 @@ impl Default for Reserves {
     }
 }
 
-/// What an entry does to the space.
+/// How an entry affects disk space.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum EntryClass {
     /// Takes space.
     Ordinary,
-    /// Frees some, or keeps the cluster going: blank, membership, deletion, pruning.
+    /// Frees space or keeps the cluster running: a deletion, pruning, or a blank or membership entry.
     Relieving,
 }
 
-/// Says what a proposal does to the space. The caller knows: the payload is opaque here.
+/// Classifies a proposal. The caller supplies this, because payloads are opaque here.
 pub type Classify = Arc<dyn Fn(&Bytes) -> EntryClass + Send + Sync>;
 
 /// The class of an entry's payload.
@@ -127,18 +125,18 @@ pub fn class_of(payload: &Payload, classify: &Classify) -> EntryClass {
     }
 }
 
-/// How much space there is.
+/// Which entries the free space allows.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum SpaceLevel {
-    /// Nothing more is taken.
+    /// No entries are accepted.
     Exhausted,
-    /// Only relieving entries are taken.
+    /// Only relieving entries are accepted.
     BelowReserve,
-    /// Everything is taken.
+    /// All entries are accepted.
     Enough,
 }
 
-/// Knows the present [`SpaceLevel`]. Clones share it.
+/// Admits entries according to the current [`SpaceLevel`]. Clones share the level.
 #[derive(Clone)]
 pub struct SpaceGate {
     probe: Arc<dyn SpaceProbe>,
@@ -147,10 +145,10 @@ pub struct SpaceGate {
 }
 
 impl SpaceGate {
-    /// Measures once.
+    /// Creates a gate and takes the first measurement.
     ///
     /// # Errors
-    /// The second reserve is not smaller than the first, or the space cannot be determined.
+    /// The second reserve is larger than the first, or the free space cannot be determined.
     pub fn new(probe: Arc<dyn SpaceProbe>, reserves: Reserves) -> io::Result<Self> {
         if reserves.relieving_bytes > reserves.ordinary_bytes {
             return Err(io::Error::new(
@@ -166,7 +164,7 @@ impl SpaceGate {
         })
     }
 
-    /// Whether an entry of this class may be taken now.
+    /// Whether an entry of this class is accepted now.
     pub fn admits(&self, class: EntryClass) -> bool {
         let admitted = match class {
             EntryClass::Ordinary => self.level() == SpaceLevel::Enough,
@@ -178,8 +176,8 @@ impl SpaceGate {
         admitted
     }
 
-    /// Whether an append may be taken whose entries that are new here have these classes. `draining`:
-    /// its leader proposes nothing but relieving entries.
+    /// Whether an append is accepted, given the classes of its new entries. `draining` means that the leader
+    /// proposes only relieving entries.
     pub fn admits_append(&self, classes: impl Iterator<Item = EntryClass>, draining: bool) -> bool {
         let level = self.level();
         if level == SpaceLevel::Enough {
@@ -206,7 +204,7 @@ impl SpaceGate {
         free_bytes.is_ok_and(|free_bytes| free_bytes >= self.reserves.draining_bytes())
     }
 
-    /// How many bytes are free beyond the first reserve; none where that cannot be told.
+    /// The free bytes above the first reserve, or 0 if that cannot be determined.
     pub fn spare_bytes(&self) -> u64 {
         let free_bytes = self.probe.free_bytes().unwrap_or(0);
         free_bytes.saturating_sub(self.reserves.ordinary_bytes)
@@ -217,12 +215,12 @@ impl SpaceGate {
         *self.level.borrow()
     }
 
-    /// Tells each change of the level.
+    /// Subscribes to changes of the level.
     pub fn watch(&self) -> watch::Receiver<SpaceLevel> {
         self.level.subscribe()
     }
 
-    /// Measures now. If the space cannot be determined the last level stays.
+    /// Measures now. If that fails, the previous level stays.
     pub fn measure(&self) -> SpaceLevel {
         let free_bytes = match self.probe.free_bytes() {
             Ok(free_bytes) => free_bytes,
@@ -244,7 +242,7 @@ impl SpaceGate {
         now
     }
 
-    /// Measures again and again. Runs until it is dropped.
+    /// Measures periodically, until the future is dropped.
     pub async fn keep_measuring(self, every: Duration) {
         let mut ticks = tokio::time::interval(every);
         loop {
@@ -254,13 +252,12 @@ impl SpaceGate {
     }
 }
 
-/// Counts a refusal.
+/// Counts a rejection in the metrics.
 pub fn refused() {
     metric::space_refused();
 }
 
-/// A level is left upwards only with a sixteenth of its reserve to spare, so that it does not
-/// flap.
+/// Computes the level with hysteresis: it rises only once the free space exceeds a reserve by 1/16.
 fn level(free_bytes: u64, reserves: Reserves, before: SpaceLevel) -> SpaceLevel {
     let needed = |reserve: u64, above: SpaceLevel| {
         if before >= above {
@@ -323,7 +320,7 @@ mod tests {
         let (_folder, gate, measure) = gate(1600);
         let admits = |classes: &[EntryClass], draining| gate.admits_append(classes.iter().copied(), draining);
         assert!(admits(&[Ordinary], false));
-        // Of what lies between 1600 and 160.
+        // 1120 is a third of the way from 1600 down to 160.
         assert_eq!(measure(1120), SpaceLevel::BelowReserve);
         assert!(!admits(&[Ordinary, Relieving], false));
         assert!(admits(&[Ordinary, Relieving], true));

@@ -1,10 +1,10 @@
-//! openraft's `RaftStateMachine` over our [`StateMachine`].
+//! Implements openraft's `RaftStateMachine` on top of [`StateMachine`].
 //!
-//! The state machine runs on a thread of its own: its calls block, and one thread makes them
-//! serial, so that a checkpoint always lies between two applies.
+//! The state machine runs on a dedicated thread, because its calls block. That also serializes them, so a
+//! checkpoint always falls between two applies.
 //!
-//! Invariants: a response is sent only after its entry was applied; a snapshot names exactly the
-//! position that it contains; a crash during an installation leaves the old state or the new one.
+//! Invariants: a response is sent only after its entry was applied; a snapshot names exactly the position
+//! that it contains; a crash during an installation leaves the old state or the new one.
 
 use super::{
     fatal::OnFatal,
@@ -50,7 +50,7 @@ impl StateMachineAdapter {
     /// How many bytes of entries one call of [`StateMachine::apply`] gets (at least one entry): 4 MiB.
     pub const APPLY_LIMIT_BYTES: usize = 4 * 1024 * 1024;
 
-    /// Feeds the machine behind `thread`, and keeps its snapshots in `snapshots`.
+    /// Creates an adapter that applies entries on `thread` and stores snapshots in `snapshots`.
     pub fn new(thread: StateMachineThread, snapshots: SnapshotStore) -> Self {
         Self { thread, snapshots }
     }
@@ -127,8 +127,8 @@ impl RaftStateMachine<LogTypes> for StateMachineAdapter {
     }
 
     async fn install_snapshot(&mut self, meta: &SnapshotMeta, data: SnapshotData) -> io::Result<()> {
-        // The transport does so before openraft hears of a snapshot, since here an error is fatal; a
-        // snapshot that comes by any other way is verified now.
+        // The transport verifies a snapshot before openraft sees it, because an error here is fatal. This
+        // covers snapshots that arrive any other way.
         if !data.is_verified() {
             self.thread.verify(meta, &data).await?;
         }
@@ -145,15 +145,15 @@ impl RaftStateMachine<LogTypes> for StateMachineAdapter {
         Ok(())
     }
 
-    /// Also a damaged one: apply waits for this, and openraft takes none at all for fatal. It is not
-    /// sent, and [`super::snapshot_policy`] takes another meanwhile.
+    /// Returns even a corrupt snapshot, because apply waits for this call and openraft treats a missing
+    /// snapshot as fatal. It is not sent, and [`super::snapshot_policy`] replaces it.
     async fn get_current_snapshot(&mut self) -> io::Result<Option<StoredSnapshot>> {
         let current = self.snapshots.current();
         Ok(current.map(|(meta, snapshot)| Snapshot { meta, snapshot }))
     }
 }
 
-/// Makes a checkpoint that was taken the current snapshot.
+/// Syncs a checkpoint and makes it the current snapshot.
 pub struct SnapshotBuilder {
     began: Instant,
     taken: Option<io::Result<Checkpoint>>,
@@ -197,7 +197,7 @@ impl CommittedPayload {
     }
 }
 
-/// A snapshot's files as the state machine knows them.
+/// Describes a snapshot's directory as a [`Checkpoint`].
 fn checkpoint_of(meta: &SnapshotMeta, directory: PathBuf) -> io::Result<Checkpoint> {
     let position = meta
         .last_log_id
@@ -240,36 +240,36 @@ pub struct StateMachineThread {
     calls: Arc<Calls>,
     machine: Arc<dyn StateMachine>,
     on_fatal: OnFatal,
-    /// A flush has failed: what is on the disk is unknown, and nothing more is asked of it.
+    /// Set after a failed flush. The disk's content is then unknown, and all further calls fail.
     failed: Arc<AtomicBool>,
-    /// What of the state was found not to be what was written.
+    /// The first corruption that was found in the state.
     damage: Arc<OnceLock<String>>,
     /// See [`Self::applied_index`].
     applied: watch::Sender<Option<u64>>,
-    /// How many entries of the log the disk is known to have.
+    /// The number of log entries that are known to be durable in the state.
     durable: Arc<AtomicU64>,
-    /// Held by the flush that runs.
+    /// Serializes flushes.
     flushing: Arc<tokio::sync::Mutex<()>>,
-    /// Held by the verification that runs.
+    /// Serializes verifications.
     verifying: Arc<tokio::sync::Mutex<()>>,
 }
 
 type Call = Box<dyn FnOnce(&dyn StateMachine) + Send>;
 
 struct Calls {
-    // Dropped before the thread, which ends then.
+    // Dropped first, which makes the thread exit.
     sender: mpsc::Sender<Call>,
     _thread: DedicatedThread,
 }
 
 impl StateMachineThread {
-    /// Callers are few and wait for their answers: more than this never wait.
+    /// The queue's capacity. There are few callers and each waits for its result, so it never fills.
     const WAITING_CALLS: usize = 64;
 
-    /// Starts the thread. `on_fatal` hears when the state cannot be flushed.
+    /// Starts the thread. `on_fatal` is called if the state cannot be flushed.
     ///
     /// # Errors
-    /// The system refuses a thread, or as [`StateMachine::applied`].
+    /// The thread cannot be created, or as [`StateMachine::applied`].
     pub fn start(machine: Arc<dyn StateMachine>, on_fatal: OnFatal) -> io::Result<Self> {
         let applied = machine.applied()?.position.map(|position| position.index);
         let (sender, mut calls) = mpsc::channel::<Call>(Self::WAITING_CALLS);
@@ -295,9 +295,9 @@ impl StateMachineThread {
         })
     }
 
-    /// Verifies a snapshot, and marks it so. What the machine is doing goes on. One is verified at a
-    /// time: it takes reading all of it, and whoever lost a connection soon sends again. It ends soon after
-    /// nobody waits for it any more.
+    /// Verifies a snapshot and marks it as verified, concurrently with apply. Only one verification runs at a
+    /// time, because it reads the whole snapshot and a sender retries soon after a lost connection. Dropping
+    /// the future cancels it.
     ///
     /// # Errors
     /// As [`StateMachine::verify`].
@@ -318,13 +318,13 @@ impl StateMachineThread {
         verified
     }
 
-    /// What of the state was found not to be what was written, by applying to it or copying it. That
-    /// ends openraft, which does not tell it from other errors.
+    /// The corruption that an apply or a checkpoint found, if any. Such an error stops openraft, which does
+    /// not distinguish it from others.
     pub fn damage(&self) -> Option<String> {
         self.damage.get().cloned()
     }
 
-    /// What the state has of the log.
+    /// The position and membership that the state has applied.
     ///
     /// # Errors
     /// As [`StateMachine::applied`].
@@ -332,7 +332,7 @@ impl StateMachineThread {
         self.run(|machine| machine.applied()).await
     }
 
-    /// The last entry that was applied, and a notice of each change.
+    /// Subscribes to the index of the last applied entry.
     pub fn applied_index(&self) -> watch::Receiver<Option<u64>> {
         self.applied.subscribe()
     }
@@ -373,8 +373,7 @@ impl StateMachineThread {
         self.durable.fetch_max(entries, Ordering::AcqRel);
     }
 
-    /// Writes the state out before the process ends, so that the next start need not apply so much again. It may
-    /// as well fail.
+    /// Flushes the state at shutdown, so that the next start replays less. A failure is only logged.
     pub async fn write_out_before_the_end(&self) {
         let machine = Arc::clone(&self.machine);
         if let Err(error) = blocking(move || machine.flush()).await {
@@ -382,11 +381,11 @@ impl StateMachineThread {
         }
     }
 
-    /// Makes the state durable up to an index, before the log is purged up to there. At once where it is: also
-    /// while a flush runs, for openraft's core waits for this.
+    /// Makes the state durable up to `index`, so that the log can be purged up to there. If it already is,
+    /// this returns immediately even during another flush, because openraft's main loop waits for it.
     ///
     /// # Errors
-    /// As [`Self::flush`]; or the state does not reach that far. Then the log must not be purged.
+    /// As [`Self::flush`], or the state has not reached `index`. The log must then not be purged.
     pub async fn flush_to(&self, index: u64) -> io::Result<()> {
         if self.durable.load(Ordering::Acquire) > index {
             return Ok(());
@@ -400,14 +399,14 @@ impl StateMachineThread {
         Ok(())
     }
 
-    /// As [`Self::run`], for what reads the state.
+    /// Like [`Self::run`], and records any corruption that the call finds.
     async fn run_on_state<T: Send + 'static>(
         &self,
         call: impl FnOnce(&dyn StateMachine) -> io::Result<T> + Send + 'static,
     ) -> io::Result<T> {
         self.run(call).await.inspect_err(|error| {
             if error.kind() == io::ErrorKind::InvalidData {
-                // The first finding stays.
+                // Only the first error is recorded.
                 let _ = self.damage.set(error.to_string());
             }
         })
@@ -423,7 +422,7 @@ impl StateMachineThread {
         let ended = || io::Error::other("the state machine's thread has ended");
         let (reply, answer) = oneshot::channel();
         let call: Call = Box::new(move |machine| {
-            // Whoever asked may have gone; what was asked is done.
+            // The caller may be gone; the call is done anyway.
             let _ = reply.send(call(machine));
         });
         self.calls.sender.try_send(call).map_err(|_| ended())?;
@@ -452,7 +451,7 @@ mod tests {
             last_membership: StoredMembership::default(),
         };
         for round in 1..=3 {
-            // It never ends by itself.
+            // This verification runs until it is canceled.
             let abandoned = thread.verify(&meta, &data);
             tokio::select! {
                 ended = abandoned => panic!("it ended: {ended:?}"),

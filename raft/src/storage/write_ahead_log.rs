@@ -1,26 +1,26 @@
-//! Tells a torn tail of RocksDB's write-ahead log from damage before the tail. Earlier versions kept the log there, and
-//! it is [taken over](super::segments) once.
+//! Distinguishes a torn tail from corruption in RocksDB's write-ahead log, before a legacy log is
+//! [migrated](super::segments).
 //!
-//! A power cut may tear the last write, which nobody was told is durable; that is cut off. Damage
-//! before it would take acknowledged writes away silently, because RocksDB takes a broken length
-//! near the end of a file for a torn tail; so the files are read here first, and if any later write
-//! follows the first bad byte the start is refused with the file's name.
+//! A power cut can tear the last write, which was never acknowledged, and that is truncated. Corruption
+//! before it would silently lose acknowledged writes, because RocksDB treats a bad length near the end of a
+//! file as a torn tail. So the files are checked here first, and startup fails if any write follows the first
+//! bad byte.
 //!
-//! Format (RocksDB, `db/log_format.h`): blocks of 32,768 bytes; records of
-//! `[masked crc32c: u32][length: u16][type: u8][payload]` that never cross a block; a write is one
-//! full record, or a first, middle ones and a last; fewer than 7 bytes at a block's end are zeros.
+//! The format (RocksDB, `db/log_format.h`) has blocks of 32,768 bytes. A record is `[masked crc32c:
+//! u32][length: u16][type: u8][payload]` and never crosses a block. A write is one full record, or a first,
+//! any middle and a last record. Fewer than 7 bytes at a block's end are zero padding.
 
 use std::{
     fs, io,
     path::{Path, PathBuf},
 };
 
-/// Reads every write-ahead log in `directory`, oldest first, and cuts off a torn tail. To be called
-/// before RocksDB opens the directory, which need not exist.
+/// Checks every write-ahead log in `directory`, oldest first, and truncates a torn tail. Call it before
+/// RocksDB opens the directory, which need not exist.
 ///
 /// # Errors
-/// Names the file and the offset of damage that a later write follows; a database with tables but
-/// without any write-ahead log has lost its newest writes.
+/// A later write follows corruption; the error names the file and offset. Or the database has tables but no
+/// write-ahead log, and so has lost its newest writes.
 pub fn cut_torn_tail(directory: &Path) -> io::Result<()> {
     let mut torn: Option<(PathBuf, usize)> = None;
     let files = numbered_files(directory, "log")?;
@@ -96,16 +96,16 @@ pub(super) fn numbered_files(directory: &Path, suffix: &str) -> io::Result<Vec<(
 
 const BLOCK_BYTES: usize = 32 * 1024;
 pub(super) const HEADER_BYTES: usize = 7;
-/// Types of record: a whole write, or a part of one; others carry no write.
+/// Record types for a complete write or a fragment of one. Other types carry no write.
 const FULL: u8 = 1;
 const FIRST: u8 = 2;
 const MIDDLE: u8 = 3;
 const LAST: u8 = 4;
 
-/// What one file holds.
+/// The result of checking one file.
 #[derive(PartialEq, Eq, Debug)]
 pub(super) struct Examined {
-    /// Whether it holds a whole write before the first bad byte.
+    /// Whether it has a complete write before the first bad byte.
     pub(super) writes: bool,
     /// Where the write that contains the first bad byte begins.
     pub(super) bad_from: Option<usize>,

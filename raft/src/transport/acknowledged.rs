@@ -1,14 +1,14 @@
-//! What each peer acknowledged as durable, and how a disk that forgot it is recognised.
+//! Detects a peer whose disk was reverted to an older copy, by tracking what each peer acknowledged as
+//! durable.
 //!
-//! Raft is safe only while what a node said to be durable stays so. A copy of an older disk breaks
-//! that silently, and openraft's release builds do not notice. Therefore each node remembers, while
-//! it lives, the highest log position that each peer acknowledged and the highest term in which it
-//! voted or took part, and compares them with what the peer says it has on disk when a connection
-//! is made, before any append or vote crosses it.
+//! Raft is safe only if acknowledged data stays durable. An old copy of a disk breaks that silently, and
+//! openraft's release builds do not notice. So each node remembers, in memory, the highest log position and
+//! term that each peer acknowledged. It compares them with what the peer reports when a connection opens,
+//! before any append or vote.
 //!
-//! An acknowledged position may leave a log lawfully: a later leader overwrites what was not
-//! committed. So a shorter log proves a reverted disk only if the missing part was committed, or if
-//! the peer has seen no term later than that of the leader that it acknowledged to.
+//! An acknowledged entry can disappear legitimately, when a later leader overwrites uncommitted entries. So a
+//! shorter log proves a reverted disk only if the missing part was committed, or if the peer has seen no term
+//! after the one in which it acknowledged it.
 
 use crate::{identity::RaftId, state_machine::LogPosition};
 use serde::{Deserialize, Serialize};
@@ -17,7 +17,7 @@ use std::{
     sync::{Mutex, PoisonError},
 };
 
-/// What a node has on its disk.
+/// The log end and term on a node's disk.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Durable {
     /// The last entry of its log, purged ones included.
@@ -37,12 +37,12 @@ pub struct Acknowledged {
     pub term: u64,
 }
 
-/// No disk is so many terms behind: with an election every second it would take more than a day.
+/// The largest plausible gap in terms. With an election every second, it would take more than a day.
 const TERMS_BEHIND: u64 = 100_000;
 
 impl Acknowledged {
-    /// Whether its terms can have come since a disk had `durable`. A peer whose memory is broken must
-    /// not set other nodes' disks aside.
+    /// Whether these terms are plausible for a disk that has `durable`. A peer with corrupt memory must not
+    /// make other nodes set their data aside.
     pub fn is_near(&self, durable: &Durable) -> bool {
         let positions = [self.committed, self.log.map(|(position, _)| position)];
         let terms = positions
@@ -65,14 +65,15 @@ impl Acknowledged {
     }
 }
 
-/// What every peer acknowledged to this process. Kept by Raft id: a new incarnation starts anew.
+/// What every peer acknowledged to this process. It is keyed by Raft ID, so a new incarnation starts empty.
 #[derive(Default)]
 pub struct Acknowledgements {
     peers: Mutex<HashMap<RaftId, Acknowledged>>,
 }
 
 impl Acknowledgements {
-    /// A peer acknowledged `position` to the leader of `term`, which knew `committed` to be so.
+    /// Records that a peer acknowledged `position` to the leader of `term`, whose commit position was
+    /// `committed`.
     pub fn appended(
         &self,
         peer: RaftId,
@@ -94,13 +95,13 @@ impl Acknowledgements {
         });
     }
 
-    /// A peer granted a vote in `term`, or asked for one.
+    /// Records that a peer granted or requested a vote in `term`.
     pub fn voted(&self, peer: RaftId, term: u64) {
         self.update(peer, |known| known.term = known.term.max(term));
     }
 
-    /// What is known now. Taken before a peer is asked for its disk's contents, it cannot be newer
-    /// than the answer.
+    /// Copies the current records. Take the copy before the peer reads its disk state, so that it cannot be
+    /// newer than the peer's report.
     pub fn snapshot(&self) -> HashMap<RaftId, Acknowledged> {
         self.peers.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }

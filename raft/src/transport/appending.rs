@@ -1,15 +1,14 @@
-//! Sends entries to one follower: pipelined, answered in order, bounded in bytes and requests.
+//! Replicates entries to one follower, with pipelined appends that are limited in number and bytes.
 //!
-//! One connection serves openraft's streams one after the other, each as a session of its own.
-//! Whatever happens to a stream (it may be dropped at any moment), the connection is used again only
-//! if it stands between two frames.
+//! One connection carries openraft's replication streams one after another, each as a session. A stream can
+//! be dropped at any moment, and the connection is reused only if no frame was half written.
 //!
-//! openraft's requests may be greater than what a link carries in time: they go in portions, each of which
-//! is an append of its own.
+//! A request from openraft can be too large for a slow link's deadline, so it is split into portions, each
+//! sent as a separate append.
 //!
-//! A stream has no end of its own, and openraft purges nothing that a stream may still send. So a stream
-//! ends here, as if it had failed, where its follower lacks entries that are to be purged: openraft then
-//! purges them, and sends a snapshot.
+//! A stream never ends by itself, and openraft purges nothing that a stream may still send. So if a follower
+//! lacks entries that are due to be purged, its stream is ended with an error. openraft then purges them and
+//! sends a snapshot.
 
 use super::{
     Target, Transport,
@@ -42,13 +41,13 @@ use tokio::{
 };
 use tokio_util::task::AbortOnDropHandle;
 
-/// Requests that wait for an answer on one connection.
+/// The maximum number of unanswered appends on one connection.
 const WINDOW_REQUESTS: usize = 64;
-/// Bytes of such requests; a single greater one goes alone.
+/// The maximum bytes of unanswered appends. A larger single append is sent alone.
 const WINDOW_BYTES: usize = 16 * 1024 * 1024;
-/// The first portion: with a window full of them, a distant follower gets as much a round trip as ever.
+/// The initial portion size. It fills the window, so a distant follower gets full throughput from the start.
 const FIRST_PORTION_BYTES: usize = WINDOW_BYTES / WINDOW_REQUESTS;
-/// Without any answer for so long, while some are due, the connection is given up.
+/// The connection is closed if no response arrives for this long while appends are pending.
 const ANSWER_DEADLINE: Duration = Duration::from_secs(10);
 
 type Outcome = Result<StreamAppendResult<LogTypes>, RPCError<LogTypes>>;
@@ -65,7 +64,7 @@ pub(crate) struct Appender {
 
 struct Connected {
     writer: Writer,
-    /// With the moments at which they came.
+    /// Responses, with their arrival times.
     answers: mpsc::Receiver<(AppendAnswer, Instant)>,
     session: u64,
     in_force: Arc<InForce>,
@@ -78,7 +77,7 @@ impl Connected {
     }
 }
 
-/// A request that waits for its answer.
+/// An append that awaits its response.
 struct Sent {
     at: Instant,
     has_entries: bool,
@@ -106,8 +105,8 @@ impl Appender {
     where
         S: Stream<Item = AppendEntriesRequest<LogTypes>> + Send + Unpin + 'static,
     {
-        // openraft pauses after failures within its stream of requests. Without waiting for the first
-        // one, a node that is down would be dialled thousands of times a second.
+        // openraft applies its backoff inside the request stream. Without waiting for the first request, a
+        // node that is down would be dialed thousands of times per second.
         let Some(first) = input.next().await else {
             return Ok(stream::empty().boxed());
         };
@@ -118,7 +117,8 @@ impl Appender {
         connected.session += 1;
         let session = Session {
             reached: match &first.prev_log_id {
-                // It only tells what is committed, also to whoever is being sent a snapshot.
+                // This stream only carries the commit index, possibly to a follower that is receiving a
+                // snapshot.
                 _ if first.entries.is_empty() => u64::MAX,
                 previous => previous.as_ref().map_or(0, |log_id| log_id.index),
             },
@@ -169,20 +169,20 @@ impl Appender {
     }
 }
 
-/// One of openraft's streams.
+/// One replication stream of openraft.
 struct Session<'s, S: Stream> {
     appender: &'s mut Appender,
     /// `None` once the session has ended, and while a frame is half written.
     connected: Option<Connected>,
     input: Option<Peekable<S>>,
     asking: Asking,
-    /// What the last portion left of its request.
+    /// The unsent remainder of a request that was split.
     rest: Option<AppendEntriesRequest<LogTypes>>,
     sent: VecDeque<Sent>,
     sent_bytes: usize,
     answered_at: Instant,
     due: Instant,
-    /// The last entry that the follower is known to have, or is taken to have.
+    /// The last index that the follower is known or assumed to have.
     reached: u64,
     purging: watch::Receiver<u64>,
 }
@@ -234,8 +234,8 @@ where
                     }
                 }
                 Step::Answered(Some((answer, at))) if answer.session == connected.session => {
-                    // openraft would take this answer for one to the next append too, if that ends where this one
-                    // does, and count it for reads that came in between.
+                    // If the next append ends at the same entry, openraft would credit this response to it
+                    // too, and use it to confirm reads that started in between.
                     let is_repeated = self.sent.get(1).is_some_and(|next| !next.has_entries);
                     let outcome = self.answered(answer, at);
                     if !(is_repeated && matches!(outcome, Ok(Ok(_)))) {
@@ -248,7 +248,7 @@ where
                     return Some(Err(unreachable("the append connection broke")));
                 }
                 Step::LeftBehind => {
-                    // What is under way would only delay the snapshot.
+                    // Close the connection, because appends in flight would only delay the snapshot.
                     self.connected = None;
                     return Some(Err(unreachable(LEFT_BEHIND)));
                 }
@@ -261,7 +261,7 @@ where
         }
     }
 
-    /// Writes a portion. Dropped in between, it leaves no connection that could be used again.
+    /// Sends one portion. If this is canceled midway, the connection is dropped instead of reused.
     async fn send(&mut self, mut request: AppendEntriesRequest<LogTypes>) -> io::Result<()> {
         let rest = cut_off(&mut request, self.appender.portion.bytes());
         self.rest = rest.filter(|_| !self.has_input_ended());
@@ -306,8 +306,8 @@ where
         Ok(())
     }
 
-    /// Whether openraft asks for no more here. Then it takes up again after what was answered, and the rest of
-    /// its request would be sent twice: so it is with the first one to a follower whose log it looks for.
+    /// Whether openraft has ended the request stream, as it does when it probes a follower's log. It then
+    /// resumes after the last response, so the rest of a split request would be sent twice.
     fn has_input_ended(&mut self) -> bool {
         let more = self
             .input
@@ -323,7 +323,7 @@ where
             return Err(unreachable("an answer to nothing"));
         };
         self.sent_bytes -= sent.bytes;
-        // Until the one before was answered, the way was taken.
+        // The link was busy with the previous append until that was answered.
         let began = sent.at.max(self.answered_at);
         let took = at.saturating_duration_since(began);
         self.appender.portion.answered(sent.bytes, took);
@@ -349,7 +349,7 @@ where
         Ok(outcome.into())
     }
 
-    /// Ends the session; the connection goes back for the next one.
+    /// Ends the session, and returns the connection for reuse.
     fn end(&mut self) {
         self.appender.connected = self.connected.take();
         self.input = None;
@@ -357,7 +357,7 @@ where
     }
 }
 
-/// Cuts off what goes beyond so many bytes, but never the first entry.
+/// Splits off and returns the entries beyond `portion_bytes`. The first entry always stays.
 fn cut_off(
     request: &mut AppendEntriesRequest<LogTypes>,
     portion_bytes: usize,
@@ -384,7 +384,7 @@ fn cut_off(
 
 const LEFT_BEHIND: &str = "the follower lacks entries that are to be purged, and gets a snapshot";
 
-/// Waits until more is to be purged than a follower has.
+/// Waits until the purge index passes the follower's position.
 async fn left_behind(purging: &mut watch::Receiver<u64>, reached: u64) {
     if purging.wait_for(|purging| *purging > reached).await.is_err() {
         std::future::pending().await
@@ -406,7 +406,7 @@ mod tests {
     use bytes::Bytes;
     use tokio::io::{duplex, split};
 
-    /// Entries after index 4 with payloads of so many bytes.
+    /// A request with entries after index 4, with these payload sizes.
     fn request(payloads: &[usize]) -> AppendEntriesRequest<LogTypes> {
         let log_id = |index| LogId::from(LogPosition { term: 2, index });
         let entry = |(index, bytes): (u64, &usize)| Entry {
@@ -439,8 +439,8 @@ mod tests {
         assert!(cut_off(&mut request(&[]), 50).is_none());
     }
 
-    /// openraft counts an answer for every append that ends where the answered one does, and reads rest on when
-    /// those were made.
+    /// openraft credits a response to every append that ends at the same entry, and reads rely on when those
+    /// were created.
     #[tokio::test]
     async fn a_late_answer_counts_for_no_append_that_was_made_after_its_own() {
         let node = LoneNode::start().await;
@@ -483,7 +483,7 @@ mod tests {
         assert_eq!(entries_received(), Some(1));
         assert_eq!(entries_received(), None, "an answer is still due");
 
-        // The log has another entry, of which openraft's stream has not heard yet.
+        // The log has another entry, which openraft's stream has not seen yet.
         log_end.send_replace(7);
         assert!(outcome().is_none());
         assert_eq!(entries_received(), Some(0));

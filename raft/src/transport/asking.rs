@@ -1,27 +1,27 @@
-//! When openraft is asked for its next append to a follower.
+//! Decides when to poll openraft for its next append to a follower.
 //!
-//! While it has no entries to send it gives appends that say no more than what is committed. Each costs both nodes as
-//! much as one with entries, which says it too. So it is asked at once where there are entries, and else only when
-//! every append was answered.
+//! When openraft has no entries to send, it yields appends that only carry the commit index. Each costs both
+//! nodes as much as an append with entries, which carries that too. So it is polled immediately if there are
+//! new entries, and otherwise only when every append has been answered.
 //!
-//! Reads rest on the second: openraft takes an answer as given to the latest append that ends where the answer does,
-//! and so for a sign that the follower still followed when that one was made. An append without entries ends where the
-//! one before does, whose answer may have been under way for long.
+//! Linearizable reads rely on this. openraft credits a response to the latest append that ends at the same
+//! entry, and takes it as proof of leadership at the time of that append. An empty append ends where the
+//! previous one does, whose response may have been in flight for a long time.
 
 use crate::types::LogTypes;
 use openraft::raft::AppendEntriesRequest;
 use tokio::sync::watch;
 
-/// Knows of one stream what openraft gave.
+/// Tracks how far one replication stream has got, compared with the log.
 pub(super) struct Asking {
     /// One past the last entry of this node's log.
     log_end: watch::Receiver<u64>,
-    /// The same of what was given.
+    /// One past the last entry that the stream has yielded.
     given_end: u64,
 }
 
 impl Asking {
-    /// For a stream that has given nothing yet.
+    /// Creates a pacer for a stream that has yielded nothing yet.
     pub fn new(log_end: watch::Receiver<u64>) -> Self {
         Self {
             log_end,
@@ -29,16 +29,16 @@ impl Asking {
         }
     }
 
-    /// Notes what openraft gave.
+    /// Records an append that the stream yielded.
     pub fn given(&mut self, append: &AppendEntriesRequest<LogTypes>) {
         self.given_end = end(append);
     }
 
-    /// Waits until openraft is to be asked.
+    /// Waits until the stream should be polled.
     pub async fn until_due(&mut self, is_all_answered: bool) {
         if !is_all_answered {
             let given_end = self.given_end;
-            // Without a log openraft ends, and says so when it is asked.
+            // If the log is closed, openraft is stopping, and polling the stream reports that.
             let _ = self.log_end.wait_for(|end| *end > given_end).await;
         }
     }
@@ -56,7 +56,7 @@ mod tests {
     use crate::types::{Entry, LogId, Payload, Vote};
     use futures::FutureExt;
 
-    /// An append of these entries, or one that only says what is committed.
+    /// An append of these entries. An empty range gives one that only carries the commit index.
     fn append(entries: std::ops::Range<u64>) -> AppendEntriesRequest<LogTypes> {
         let log_id = |index| LogId::new_term_index(1, index);
         let entry = |index| Entry {

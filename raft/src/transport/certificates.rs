@@ -1,8 +1,9 @@
-//! The certificates that others show to a node: which of them are in use, and which are revoked.
+//! Tracks the certificates that clients and peers present to a node, and which of them the cluster has
+//! revoked.
 //!
-//! A certificate that somebody stole is refused although its authority vouches for it. Which those are
-//! is known above; whoever learns of one says so here. Every handshake asks, and every connection that
-//! is open waits for its own. Nothing takes a revocation back.
+//! A revoked certificate is rejected although its CA signed it. The layer above reads revocations from the
+//! state and reports them here. Every handshake checks them, and every open connection watches for its own. A
+//! revocation is permanent.
 
 use sha2::{Digest, Sha256};
 use std::{
@@ -19,66 +20,68 @@ use tokio::sync::watch;
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Fingerprint(pub [u8; 32]);
 
-/// The first half of a [`Fingerprint`]: as hard to find another certificate for, and all that is left of one
-/// whose revocation somebody deleted.
+/// The first half of a [`Fingerprint`]. It still resists second preimages, and is all that remains of a
+/// revocation whose record was deleted.
 pub type FingerprintStart = [u8; 16];
 
-/// The SHA-256 hash of a public key (a `SubjectPublicKeyInfo` by DER).
+/// The SHA-256 hash of a public key (a DER-encoded `SubjectPublicKeyInfo`).
 pub type KeyHash = [u8; 32];
 
-/// A text that is no fingerprint.
+/// The error for a text that is not a fingerprint.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("a SHA-256 fingerprint has 64 hexadecimal digits, with or without colons")]
 pub struct NoFingerprint;
 
-/// What this node knows of certificates.
+/// The revoked certificates, the recently presented ones, and the nodes' public keys.
 #[derive(Default)]
 pub struct Certificates {
     revoked: watch::Sender<BTreeSet<FingerprintStart>>,
     shown: Mutex<BTreeMap<Fingerprint, ShownCertificate>>,
-    /// Of the public keys that nodes have: nobody else is to have a certificate for one.
+    /// Hashes of the nodes' public keys. No certificate for one of these may be issued to anyone else.
     node_keys: watch::Sender<BTreeSet<KeyHash>>,
 }
 
-/// A certificate that was shown to this node, or that it shows itself.
+/// A certificate that was presented to this node, or that it presents itself.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ShownCertificate {
-    /// Whom it names: a node as its URI, a client as its principal.
+    /// The subject: a node's URI, or a client's principal.
     pub name: String,
-    /// Who showed it last.
+    /// Who presented it last.
     pub by: ShownBy,
-    /// When it ends.
+    /// When it expires.
     pub expires: SystemTime,
-    /// When it was last shown.
+    /// When it was last presented.
     pub last_shown: SystemTime,
-    /// Connections that are open by it.
+    /// The number of open connections that use it.
     pub open: usize,
 }
 
-/// Who showed a certificate.
+/// Who presented a certificate.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ShownBy {
     /// A client, from this address.
     Client(String),
     /// Another node, from this address.
     Node(String),
-    /// This node, to the others.
+    /// This node, to its peers.
     Itself,
 }
 
-/// A use of a certificate, until dropped.
+/// A guard that counts as one use of a certificate until it is dropped.
 pub struct InUse {
     certificates: Arc<Certificates>,
     fingerprint: Fingerprint,
 }
 
-/// So many shown certificates are remembered; those that were shown longest ago are forgotten first.
+/// The number of presented certificates that are remembered. The least recently presented one that is not in
+/// use is evicted first.
 const SHOWN_MAX: usize = 4096;
-/// So many keys of nodes are. There are a few, and new ones come with new certificates; beyond, it begins anew.
+/// The number of node keys that are remembered. Only new certificates add any; the set is cleared when it is
+/// full.
 const NODE_KEYS_MAX: usize = 256;
 
 impl Certificates {
-    /// From now on these are refused.
+    /// Rejects these certificates from now on.
     pub fn revoke(&self, revoked: impl IntoIterator<Item = FingerprintStart>) {
         self.revoked.send_if_modified(|known| {
             let before = known.len();
@@ -97,7 +100,7 @@ impl Certificates {
         self.revoked.borrow().len()
     }
 
-    /// Takes note of a certificate that is in use from now on.
+    /// Records that a certificate was presented and is in use.
     pub fn in_use(
         self: &Arc<Self>,
         fingerprint: Fingerprint,
@@ -128,17 +131,17 @@ impl Certificates {
         }
     }
 
-    /// The certificates that were shown since the node started.
+    /// The certificates that were presented since the node started.
     pub fn all_shown(&self) -> BTreeMap<Fingerprint, ShownCertificate> {
         self.shown().clone()
     }
 
-    /// What is known of one of them.
+    /// Looks up a presented certificate.
     pub fn find_shown(&self, fingerprint: &Fingerprint) -> Option<ShownCertificate> {
         self.shown().get(fingerprint).cloned()
     }
 
-    /// Takes note of a node's public key, its own included (a `SubjectPublicKeyInfo` by DER).
+    /// Records the public key (a DER-encoded `SubjectPublicKeyInfo`) of this or another node.
     pub fn note_node_key(&self, public_key: &[u8]) {
         let hash = key_hash(public_key);
         self.node_keys.send_if_modified(|known| {
@@ -151,12 +154,12 @@ impl Certificates {
         });
     }
 
-    /// Whether a node that this one has met since it started has this public key, or this one itself.
+    /// Whether the public key is this node's, or that of a peer it has connected with since it started.
     pub fn is_node_key(&self, public_key: &[u8]) -> bool {
         self.node_keys.borrow().contains(&key_hash(public_key))
     }
 
-    /// All of these, for whoever keeps them longer.
+    /// Subscribes to the node keys, so that the caller can persist them.
     pub fn node_keys(&self) -> watch::Receiver<BTreeSet<KeyHash>> {
         self.node_keys.subscribe()
     }
@@ -166,7 +169,7 @@ impl Certificates {
     }
 }
 
-/// By what a public key is known (a `SubjectPublicKeyInfo` by DER).
+/// Hashes a public key (a DER-encoded `SubjectPublicKeyInfo`).
 pub fn key_hash(public_key: &[u8]) -> KeyHash {
     Sha256::digest(public_key).into()
 }
@@ -181,7 +184,7 @@ impl InUse {
                 .await
                 .is_err()
             {
-                // Nobody is left who could say so.
+                // The sender is gone, so no revocation can follow.
                 std::future::pending::<()>().await;
             }
         }
@@ -197,12 +200,12 @@ impl Drop for InUse {
 }
 
 impl Fingerprint {
-    /// Of a certificate's DER encoding.
+    /// Computes the fingerprint of a DER-encoded certificate.
     pub fn of(certificate: &[u8]) -> Self {
         Self(Sha256::digest(certificate).into())
     }
 
-    /// Its first half.
+    /// The first 16 bytes.
     pub fn start(&self) -> FingerprintStart {
         let mut start = [0; 16];
         start.copy_from_slice(&self.0[..16]);
@@ -216,7 +219,7 @@ impl fmt::Display for Fingerprint {
     }
 }
 
-/// As other programs write it too: upper case, colons, `sha256 Fingerprint=` before it.
+/// Also accepts the forms that other tools print: upper case, colons, and the prefix `sha256 Fingerprint=`.
 impl FromStr for Fingerprint {
     type Err = NoFingerprint;
 
@@ -269,7 +272,7 @@ mod tests {
         certificates.revoke([]);
         told.await;
         assert!((&mut untold).now_or_never().is_none());
-        // Also who comes later.
+        // So does a use that begins after the revocation.
         use_of(&certificates, stolen).revoked().await;
         assert!(certificates.is_revoked(&stolen) && !certificates.is_revoked(&other));
     }

@@ -1,4 +1,4 @@
-//! Making a connection: a proven stream and a greeting, all within a deadline.
+//! Opens and accepts connections between nodes: authentication and the greeting, within one deadline.
 
 use super::{
     Target, Transport,
@@ -15,7 +15,7 @@ use tokio::{
     time::timeout,
 };
 
-/// For stream, proof and greeting together.
+/// The timeout for connecting, authenticating and greeting together.
 pub(crate) const CONNECT_DEADLINE: Duration = Duration::from_secs(3);
 
 /// A connection whose greeting has succeeded.
@@ -23,14 +23,14 @@ pub(crate) struct Connection {
     pub peer: Peer,
     pub reader: Reader,
     pub writer: Writer,
-    /// How long it may be used.
+    /// Tracks whether the connection's certificates are still valid.
     pub in_force: InForce,
 }
 
 pub(crate) type Reader = FrameReader<ReadHalf<Box<dyn ByteStream>>>;
 pub(crate) type Writer = FrameWriter<WriteHalf<Box<dyn ByteStream>>>;
 
-/// Why there is no connection.
+/// Why a connection could not be established.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ConnectFault {
     #[error("no connection within {} s", CONNECT_DEADLINE.as_secs())]
@@ -149,7 +149,7 @@ pub(crate) async fn accept(
     .map_err(|_| ConnectFault::TimedOut)?
 }
 
-/// Exchanges verdicts. A node that is told of its reverted disk looks for itself before it believes.
+/// Exchanges verdicts. A node that is told that its disk is reverted checks the claim against its disk first.
 async fn conclude(
     transport: &Transport,
     reader: &mut Reader,

@@ -1,4 +1,4 @@
-//! openraft, as far as messages reach it.
+//! The openraft calls that handle messages from peers.
 
 use super::messages::AppendOutcome;
 use crate::{
@@ -14,7 +14,7 @@ use openraft::{
     storage::Snapshot,
 };
 
-/// A running openraft. Errors mean that it has stopped.
+/// A handle to the running openraft instance. An error means that it has stopped.
 pub(crate) struct Endpoint(pub Raft);
 
 impl Endpoint {
@@ -58,7 +58,7 @@ impl Endpoint {
             .boxed()
     }
 
-    /// Hands over a received snapshot; returns the vote of this node after it.
+    /// Installs a received snapshot, and returns this node's vote afterwards.
     pub async fn install(&self, vote: Vote, meta: SnapshotMeta, data: SnapshotData) -> Result<Vote, String> {
         let snapshot = Snapshot { meta, snapshot: data };
         let answer = self.0.install_full_snapshot(vote, snapshot).await;

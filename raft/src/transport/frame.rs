@@ -1,10 +1,11 @@
-//! Frames: how messages lie on a connection.
+//! The framing of messages on a connection between nodes.
 //!
-//! A frame is `[head length: u32][body length: u32][head][body]`, lengths big-endian. The head is a
-//! record of [`crate::codec`]; the body is bytes that are neither encoded nor copied on their way
-//! (payloads of entries, chunks of snapshots, requests of the peer service). A frame over its limit
-//! ends the connection before anything is allocated for it; below it, memory is taken as bytes
-//! arrive, and what was begun must end within a deadline, read or written.
+//! A frame is `[head length: u32][body length: u32][head][body]`, with big-endian lengths. The head is a
+//! [`crate::codec`] record. The body is raw bytes that are neither encoded nor copied: entry payloads,
+//! snapshot chunks, or requests of the peer service.
+//!
+//! An oversized frame closes the connection before anything is allocated for it. Otherwise memory is
+//! allocated as bytes arrive. Once a frame has begun, reading or writing it must finish within a deadline.
 
 use super::in_force::InForce;
 use crate::codec;
@@ -16,17 +17,17 @@ use tokio::{
     time::timeout,
 };
 
-/// Bytes of one head.
+/// The maximum size of a head.
 pub const HEAD_LIMIT_BYTES: usize = 4 * 1024 * 1024;
-/// Bytes of one body: the greatest entry, with room for the entries that share its frame.
+/// The maximum size of a body: the largest entry, plus room for the entries that share its frame.
 pub const BODY_LIMIT_BYTES: usize = 40 * 1024 * 1024;
 
-/// From the first byte of a frame to its last. A writer gives up earlier.
+/// The timeout from a frame's first byte to its last. It is longer than the writer's.
 const READ_DEADLINE: Duration = Duration::from_secs(30);
-/// For writing one frame to a peer that does not read.
+/// The timeout for writing one frame, in case the peer does not read.
 const WRITE_DEADLINE: Duration = Duration::from_secs(10);
 const BUFFER_BYTES: usize = 64 * 1024;
-/// Memory that is taken before so many bytes have arrived.
+/// The most memory that is allocated before the bytes have arrived.
 const FIRST_BYTES: usize = 1024 * 1024;
 
 /// Reads frames.
@@ -43,11 +44,11 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         }
     }
 
-    /// Reads the next frame, however long it takes until it begins. Not safe to cancel.
+    /// Reads the next frame, waiting indefinitely for it to begin. Not cancel-safe.
     ///
     /// # Errors
-    /// `UnexpectedEof` when the connection ended, `InvalidData` for what is no frame, `TimedOut` for
-    /// what was begun and does not end.
+    /// `UnexpectedEof` if the connection closed, `InvalidData` for a malformed frame, and `TimedOut` for one
+    /// that began but did not end.
     pub async fn read<H: DeserializeOwned>(&mut self) -> io::Result<(H, Bytes)> {
         if self.stream.fill_buf().await?.is_empty() {
             return Err(io::ErrorKind::UnexpectedEof.into());
@@ -61,7 +62,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         })?
     }
 
-    /// Reads the next frame, unless the connection is withdrawn before it begins.
+    /// Reads the next frame, unless the connection's certificates become invalid before it begins.
     ///
     /// # Errors
     /// As [`Self::read`], and `ConnectionAborted`.
@@ -116,11 +117,10 @@ impl<W: AsyncWrite + Unpin> FrameWriter<W> {
         }
     }
 
-    /// Writes one frame; it may wait in the buffer until [`Self::flush`]. Not safe to cancel.
+    /// Writes one frame, which may stay buffered until [`Self::flush`]. Not cancel-safe.
     ///
     /// # Errors
-    /// `InvalidInput` when it is over its limit (nothing is written then), `TimedOut`, or the
-    /// connection's.
+    /// `InvalidInput` if the frame is too large (nothing is written), `TimedOut`, or an I/O error.
     pub async fn write<H: Serialize>(&mut self, head: &H, body: &[Bytes]) -> io::Result<()> {
         let head = codec::encode(head);
         let body_bytes = body.iter().map(Bytes::len).sum::<usize>();
@@ -146,10 +146,10 @@ impl<W: AsyncWrite + Unpin> FrameWriter<W> {
         .await?
     }
 
-    /// Sends what waits in the buffer.
+    /// Sends the buffered frames.
     ///
     /// # Errors
-    /// `TimedOut`, or the connection's.
+    /// `TimedOut`, or an I/O error.
     pub async fn flush(&mut self) -> io::Result<()> {
         timeout(WRITE_DEADLINE, self.stream.flush()).await?
     }
@@ -210,7 +210,7 @@ mod tests {
         let (mut near, far) = tokio::io::duplex(64);
         let mut reader = FrameReader::new(far);
         reader.deadline = Duration::from_millis(50);
-        // Silence before a frame may last.
+        // There is no timeout before a frame begins.
         let silence = timeout(reader.deadline * 4, reader.read::<u8>()).await;
         assert!(silence.is_err(), "{silence:?}");
         near.write_all(&[0, 0, 0, 2, 0, 0, 0, 9, 1]).await.unwrap();
@@ -228,7 +228,7 @@ mod tests {
         writer.write(&1_u8, &[]).await.unwrap();
         writer.flush().await.unwrap();
         assert_eq!(reader.read_while::<u8>(&in_force).await.unwrap().0, 1);
-        // A frame that is already there is not taken any more either.
+        // Even a frame that has already arrived is not read.
         writer.write(&2_u8, &[]).await.unwrap();
         writer.flush().await.unwrap();
         replaced.cancel();

@@ -1,4 +1,4 @@
-//! Any bytes in place of what a peer says.
+//! Fuzz tests for the messages that a node receives from its peers.
 
 use super::{
     frame::{FrameReader, FrameWriter},
@@ -57,7 +57,7 @@ fn append_streams() {
     });
 }
 
-/// The entries follow one another, and share out the body, memberships included.
+/// Checks that the entries are consecutive, and that their payloads fit in the body.
 fn check_request(request: &AppendEntriesRequest<LogTypes>, body_bytes: usize) {
     let mut taken = 0;
     for pair in request.entries.windows(2) {

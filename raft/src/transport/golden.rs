@@ -1,7 +1,7 @@
-//! Every kind of message between nodes, byte for byte: a change here cuts nodes of two versions off
-//! from one another, and needs a new [`PROTOCOL_VERSION`].
+//! Golden tests for every kind of message between nodes. A change here breaks communication between versions,
+//! and needs a new [`PROTOCOL_VERSION`].
 //!
-//! `golden.txt` holds a line for each kind. With `CONCLAVE_WRITE_GOLDEN` set it is written anew.
+//! `golden.txt` has one line per kind. Set `CONCLAVE_WRITE_GOLDEN` to regenerate it.
 
 use super::{
     acknowledged::{Acknowledged, Durable},
@@ -298,7 +298,7 @@ fn members() -> BTreeMap<RaftId, NodeRecord> {
     BTreeMap::from([(RaftId(1), record)])
 }
 
-/// Messages by name, one a line in hexadecimal.
+/// Encoded messages, one per line: a name and the bytes in hexadecimal.
 #[derive(Default)]
 struct Golden(String);
 
@@ -311,7 +311,7 @@ impl Golden {
         self.0.push_str(&format!("{name} {hex}\n"));
     }
 
-    /// Every kind of an enumeration, in the order of their numbers: one that is missing here fails.
+    /// Records every variant of an enum, in order. Fails if one is missing.
     fn kinds<T: Serialize + DeserializeOwned + Debug>(&mut self, name: &str, kinds: &[T]) {
         for (number, kind) in kinds.iter().enumerate() {
             assert_eq!(usize::from(codec::encode(kind)[1]), number, "{kind:?}");

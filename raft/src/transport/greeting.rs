@@ -1,9 +1,8 @@
-//! The greeting that opens each connection: which incarnation of which node speaks.
+//! The greeting that opens each connection, in which both nodes state their name, incarnation and disk state.
 //!
-//! The accepting side greets first. Each side takes note of what it knows of its peers' disks
-//! before the other looks at its own disk, so that what is known is never newer than what is said.
-//! A side that refuses the other says why before it closes: a node whose disk was reverted learns of
-//! it here.
+//! The accepting side greets first. Each side copies what it knows of its peers' acknowledgements before the
+//! other reads its own disk state, so the copy is never newer than the report. A side that rejects the other
+//! sends the reason before it closes. That is how a node learns that its disk was reverted.
 
 use super::{
     acknowledged::{Acknowledged, Durable},
@@ -16,10 +15,10 @@ use crate::{
 use serde::{Deserialize, Serialize};
 use std::collections::HashMap;
 
-/// The version of everything that is said after the greeting.
+/// The version of all messages after the greeting.
 pub(crate) const PROTOCOL_VERSION: u16 = 3;
 
-/// What a connection is for. Numbers are part of the format: only append.
+/// The purpose of a connection. The variant order is part of the format: only append.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub(crate) enum Lane {
     Control,
@@ -28,12 +27,12 @@ pub(crate) enum Lane {
     Snapshot,
 }
 
-/// What each side says of itself.
+/// A node's description of itself.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct Greeting {
     /// [`PROTOCOL_VERSION`].
     pub protocol: u16,
-    /// What the connection is for; the accepting side repeats nothing and says `None`.
+    /// The connection's purpose; `None` from the accepting side.
     pub lane: Option<Lane>,
     /// The configured name. The certificate proves it.
     pub name: String,
@@ -43,18 +42,18 @@ pub(crate) struct Greeting {
     pub incarnation: Option<(ClusterId, RaftId)>,
     /// The Raft id that the connecting side wants to reach.
     pub wanted: Option<RaftId>,
-    /// What lies on its disk.
+    /// The log end and term on its disk.
     pub durable: Durable,
 }
 
-/// What each side thinks of the other.
+/// Whether one side accepts the other's greeting.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) enum Verdict {
     Accepted,
     Refused(Rejection),
 }
 
-/// Why a peer is refused. Numbers are part of the format: only append.
+/// Why a peer is rejected. The variant order is part of the format: only append.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, thiserror::Error)]
 pub(crate) enum Rejection {
     #[error("it speaks protocol {theirs}, this node {mine}")]
@@ -78,7 +77,7 @@ pub(crate) enum Rejection {
 }
 
 impl Greeting {
-    /// What this node says now.
+    /// Builds this node's greeting.
     pub fn of(host: &dyn Host, lane: Option<Lane>, wanted: Option<RaftId>) -> std::io::Result<Self> {
         Ok(Self {
             protocol: PROTOCOL_VERSION,
@@ -91,7 +90,7 @@ impl Greeting {
         })
     }
 
-    /// Who the other side is, if it may talk to this node.
+    /// Validates a peer's greeting, and returns its identity.
     pub fn check(
         &self,
         mine: &Self,

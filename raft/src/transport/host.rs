@@ -1,4 +1,4 @@
-//! What the transport needs of the node that it serves.
+//! The [`Host`] trait, through which the transport calls the local node.
 
 use super::{
     acknowledged::{Acknowledged, Durable},
@@ -15,7 +15,7 @@ use futures::future::BoxFuture;
 use openraft::raft::AppendEntriesRequest;
 use std::{io, sync::Arc};
 
-/// The node behind the transport.
+/// The local node, as the transport sees it.
 pub(crate) trait Host: Send + Sync + 'static {
     /// Its configured name.
     fn name(&self) -> &str;
@@ -23,73 +23,74 @@ pub(crate) trait Host: Send + Sync + 'static {
     /// `host:port` under which others reach it.
     fn address(&self) -> &str;
 
-    /// Where the configuration says that a node is reached. Wins over what the membership says: it is
-    /// how an operator moves a node, or reaches it by another way than others do.
+    /// A node's configured address. It overrides the address in the membership, so that an operator can move
+    /// a node or route to it differently.
     fn configured_address(&self, node_name: &str) -> Option<&str>;
 
     /// The cluster and the Raft id of its data directory, once it has them.
     fn incarnation(&self) -> Option<(ClusterId, RaftId)>;
 
-    /// What lies on its disk now.
+    /// The log end and term that are on its disk now.
     fn durable(&self) -> io::Result<Durable>;
 
-    /// The name that the membership known here gives to a Raft id.
+    /// The name of a member, according to the local membership.
     fn member_name(&self, raft_id: RaftId) -> Option<String>;
 
-    /// Whether a Raft id belonged to a member that was removed, as far as can be told: ids grow, and
-    /// this one is below another's that is in the membership known here.
+    /// Whether a Raft ID appears to have been removed: it is not a member, and is lower than a member's ID.
+    /// IDs only increase.
     fn was_removed(&self, raft_id: RaftId) -> bool;
 
-    /// Raft, once it runs.
+    /// The openraft handle, if Raft is running.
     fn raft(&self) -> Option<Endpoint>;
 
-    /// Answers requests beyond Raft.
+    /// The handler of requests other than Raft's own.
     fn service(&self) -> io::Result<Arc<dyn PeerService>>;
 
-    /// Answers a step of formation.
+    /// Handles a bootstrap or join request.
     fn form(self: Arc<Self>, from: Peer, request: FormationRequest) -> BoxFuture<'static, FormationAnswer>;
 
-    /// A peer says that this disk has forgotten what it acknowledged, and the disk does not show the
-    /// opposite. Says why the peer is not believed, if it isn't.
+    /// Handles a peer's claim that this disk lost acknowledged writes, which the disk does not contradict.
+    /// Returns an error with the reason if the claim is not trusted.
     fn reverted(self: Arc<Self>, by: &Peer, acknowledged: Acknowledged) -> Result<(), String>;
 
-    /// A peer said how its disk stands.
+    /// Records a peer's report of its disk space.
     fn peer_out_of_space(&self, peer: RaftId, out_of_space: bool);
 
     /// Whether this node's disk is below its reserve.
     fn out_of_space(&self) -> bool;
 
-    /// Whether this node proposes nothing but what frees space, so that what it still sends of
-    /// other entries is a tail that does not grow.
+    /// Whether this node proposes only entries that free space, so that the ordinary entries that it still
+    /// replicates are a fixed backlog.
     fn drains(&self) -> bool;
 
-    /// Whether an append, by a leader that drains or not, may be written now.
+    /// Whether there is space for an append. `draining` is the leader's flag.
     fn admits(&self, append: &AppendEntriesRequest<LogTypes>, draining: bool) -> bool;
 
     /// Whether this node may stand for election.
     fn may_lead(&self) -> bool;
 
-    /// Whether so many more bytes of a snapshot can be received with the reserve still free after them.
+    /// Whether this many more bytes of a snapshot fit above the disk reserve.
     fn has_room_for(&self, snapshot_bytes: u64) -> bool;
 
-    /// Checks a received snapshot before Raft hears of it. An error of the kind `InvalidData` means
-    /// that it is bad; any other that it could not be checked.
+    /// Verifies a received snapshot before Raft sees it. `InvalidData` means that it is invalid; any other
+    /// error means that it could not be verified.
     fn verify_snapshot(&self, meta: SnapshotMeta, data: SnapshotData) -> BoxFuture<'static, io::Result<()>>;
 
-    /// Checks a snapshot of this node's own, which another found to be bad. Errors as above. It is
-    /// marked when it is good.
+    /// Verifies this node's own snapshot after a peer rejected it, and marks it if it is valid. Errors as for
+    /// [`Self::verify_snapshot`].
     fn verify_own_snapshot(
         &self,
         meta: SnapshotMeta,
         data: SnapshotData,
     ) -> BoxFuture<'static, io::Result<()>>;
 
-    /// A member found a snapshot of this node's state to be bad.
+    /// Records that a member rejected this node's snapshot as invalid.
     fn snapshot_disproved(&self);
 
-    /// A sync failed: fatal, because it must not be tried again. In production it does not return.
+    /// Reports a failed sync, which is fatal because it must not be retried. In production it does not
+    /// return.
     fn disk_failed(&self, reason: &str);
 
-    /// An empty place to receive a snapshot into. Blocks on the disk.
+    /// Creates an empty directory to receive a snapshot into. Does blocking I/O.
     fn incoming(&self) -> io::Result<SnapshotData>;
 }

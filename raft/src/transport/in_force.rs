@@ -1,9 +1,8 @@
-//! How long a connection may be used: as long as the certificates that opened it are in force.
+//! Closes a connection when the certificates that authenticated it stop being valid.
 //!
-//! A reload of this node's certificates withdraws every connection that was opened before, so that
-//! each proves itself anew under the CA that is configured now; so does the end of the time of
-//! either side's certificate, and the revocation of the other's. A withdrawn connection ends between two frames. What was asked on it
-//! and not answered is asked again by whoever asked.
+//! A connection is *withdrawn* when either certificate expires, the peer's is revoked, or this node reloads
+//! its certificates. After a reload, every peer thus authenticates again under the current CA. A withdrawn
+//! connection closes between two frames, and callers retry their unanswered requests.
 
 use super::certificates::InUse;
 use crate::runtime::Runtime;
@@ -14,10 +13,10 @@ use std::{
 };
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 
-/// The wall clock is looked at so often, because it can be set.
+/// The interval for checking the wall clock, which can jump.
 const LOOK_EVERY: Duration = Duration::from_secs(60);
 
-/// Whether a connection's certificates are in force.
+/// Tracks whether a connection's certificates are still valid.
 pub struct InForce {
     withdrawn: CancellationToken,
     _watching: Vec<AbortOnDropHandle<()>>,
@@ -25,7 +24,7 @@ pub struct InForce {
 }
 
 impl InForce {
-    /// For as long as the connection lasts: nothing that expires was needed to open it.
+    /// Never withdrawn, for a connection that was opened without certificates.
     pub fn always() -> Self {
         Self {
             withdrawn: CancellationToken::new(),
@@ -34,7 +33,7 @@ impl InForce {
         }
     }
 
-    /// From now until the certificates are replaced or their time ends, whichever comes first.
+    /// Valid until `replaced` is canceled or the certificates expire.
     pub fn begin(replaced: &CancellationToken, expires: SystemTime) -> Self {
         let withdrawn = replaced.child_token();
         let expired = withdrawn.clone();
@@ -56,7 +55,8 @@ impl InForce {
         }
     }
 
-    /// Not any longer than until the other end's certificate is revoked, which it uses meanwhile.
+    /// Also withdraws the connection when the peer's certificate is revoked. The certificate counts as in use
+    /// until then.
     pub fn unless_revoked(mut self, certificate: InUse) -> Self {
         let (revoked, withdrawn) = (certificate.revoked(), self.withdrawn.clone());
         let watching = Runtime::spawn(async move {
@@ -68,12 +68,12 @@ impl InForce {
         self
     }
 
-    /// Whether the connection may not be used any more.
+    /// Whether the connection must no longer be used.
     pub fn is_withdrawn(&self) -> bool {
         self.withdrawn.is_cancelled()
     }
 
-    /// Returns when the connection may not be used any more, with what to say of it.
+    /// Waits until the connection is withdrawn, and returns the error to report.
     pub async fn withdrawn(&self) -> io::Error {
         self.withdrawn.cancelled().await;
         io::Error::new(

@@ -1,5 +1,5 @@
-//! What nodes say to one another: the heads of frames. Records of our own rather than openraft's,
-//! so that its next version cannot change what travels between nodes of different versions.
+//! The messages between nodes, which are the heads of frames. They are Conclave's own types, so that an
+//! openraft upgrade cannot change the wire format.
 
 use crate::{
     formation::messages::{FormationAnswer, FormationRequest},
@@ -18,9 +18,8 @@ use std::{collections::BTreeMap, io};
 /// A request on a multiplexed connection.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Request {
-    /// Chosen by the asking side; the answer repeats it.
+    /// Chosen by the requester, and repeated in the response.
     pub id: u64,
-    /// What is asked.
     pub question: Question,
 }
 
@@ -29,16 +28,15 @@ pub struct Request {
 pub struct Answer {
     /// The request's id.
     pub id: u64,
-    /// What is answered.
     pub reply: Reply,
 }
 
-/// What one node asks of another. Numbers are part of the format: only append.
+/// The content of a request. The variant order is part of the format: only append.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub enum Question {
-    /// Give a vote (Raft paper, section 5.2).
+    /// RequestVote (Raft paper, section 5.2).
     Vote(Ballot),
-    /// Would you give one (Raft dissertation, section 9.6)?
+    /// Pre-vote (Raft dissertation, section 9.6).
     PreVote(Ballot),
     /// An append without entries, for liveness and read indexes.
     Heartbeat(Append),
@@ -46,11 +44,11 @@ pub enum Question {
     TransferLeader(Transfer),
     /// A request to the [`crate::members::PeerService`], in the body.
     Service,
-    /// Forming and joining a cluster.
+    /// Bootstrapping or joining a cluster.
     Formation(FormationRequest),
 }
 
-/// The answer to a [`Question`]. Numbers are part of the format: only append.
+/// The response to a [`Question`]. The variant order is part of the format: only append.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub enum Reply {
     /// To a vote or pre-vote.
@@ -62,17 +60,17 @@ pub enum Reply {
         /// Whether the answering node's disk is below its reserve.
         out_of_space: bool,
     },
-    /// To a transfer: why it was rejected.
+    /// To a leadership transfer.
     TransferLeader(Result<(), TransferRejection>),
     /// The service's answer is in the body.
     Service,
-    /// To a step of formation.
+    /// To a bootstrap or join request.
     Formation(FormationAnswer),
-    /// The node cannot answer now.
+    /// The request was rejected.
     Refused(Refusal),
 }
 
-/// Why a node does not answer a question. Numbers are part of the format: only append.
+/// Why a node rejects a request. The variant order is part of the format: only append.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum Refusal {
     /// Its data directory has no Raft id yet.
@@ -87,24 +85,24 @@ pub enum Refusal {
     /// It is stopping, or has halted.
     #[error("the node is stopping")]
     Stopping,
-    /// Its clock does not let it lead.
+    /// It may not become the leader, for example because its clock is wrong.
     #[error("the node may not lead")]
     MayNotLead,
-    /// The message does not belong here, or is malformed.
+    /// The message is malformed, or not allowed on this connection.
     #[error("the message is malformed")]
     Malformed,
-    /// A received snapshot could not be stored or is damaged.
+    /// A received snapshot could not be stored or is corrupt.
     #[error("the snapshot was not received: {0}")]
     Snapshot(String),
-    /// The asking node was a member and is none any more.
+    /// The requesting node was removed from the membership.
     #[error("the asking node was removed from the cluster")]
     Removed,
-    /// A snapshot was received whole, and is not the copy of a state that it claims to be.
+    /// A snapshot was received intact, but failed verification.
     #[error("the snapshot is bad: {0}")]
     SnapshotDisproved(String),
 }
 
-/// A vote as it travels.
+/// The wire form of a vote.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VoteRecord {
     /// The term.
@@ -122,14 +120,14 @@ pub struct Ballot {
     pub vote: VoteRecord,
     /// The last entry of its log.
     pub last_log: Option<LogPosition>,
-    /// Whether the present leader asked for this election.
+    /// Whether the current leader requested this election.
     pub leadership_transfer: bool,
 }
 
 /// The answer to a [`Ballot`].
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct BallotReply {
-    /// The answering node's vote after it.
+    /// The responding node's vote after handling the request.
     pub vote: VoteRecord,
     /// Whether it was granted.
     pub granted: bool,
@@ -140,9 +138,9 @@ pub struct BallotReply {
 /// A request to take over leadership.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Transfer {
-    /// The vote of the leader that gives it up.
+    /// The vote of the current leader.
     pub from: VoteRecord,
-    /// Who is to lead.
+    /// The Raft ID of the next leader.
     pub to: u64,
     /// What the new leader must have flushed.
     pub last_log: Option<LogPosition>,
@@ -163,7 +161,7 @@ pub enum TransferRejection {
     },
 }
 
-/// An append. The bodies of its entries lie in the frame's body, one after the other.
+/// An AppendEntries request. Its entries' payloads are concatenated in the frame's body.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Append {
     /// The leader's vote.
@@ -174,16 +172,14 @@ pub struct Append {
     pub committed: Option<LogPosition>,
     /// The entries.
     pub entries: Vec<EntryHead>,
-    /// Whether the leader proposes nothing but what frees space: see [`crate::storage::space`].
+    /// Whether the leader proposes only entries that free space; see [`crate::storage::space`].
     pub draining: bool,
 }
 
 /// One entry of an [`Append`].
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct EntryHead {
-    /// Where it lies.
     pub position: LogPosition,
-    /// What it carries.
     pub kind: EntryKind,
 }
 
@@ -198,24 +194,23 @@ pub enum EntryKind {
     Membership { bytes: u32 },
 }
 
-/// What became of an append.
+/// The result of an append.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub enum AppendOutcome {
     /// The log matches up to here, and is durable.
     Matched(Option<LogPosition>),
-    /// The entry before the append's first is another one.
+    /// The follower's log does not have the entry that precedes the append.
     Conflict(LogPosition),
     /// The node has seen a later leader or candidate.
     HigherVote(VoteRecord),
 }
 
-/// A frame on an append connection. A session is one stream of openraft's; sessions follow one
-/// another, and what belongs to an earlier one is void.
+/// A frame on an append connection. A session is one replication stream of openraft. A new session supersedes
+/// the earlier ones.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct AppendFrame {
-    /// Counts the sessions of the connection.
+    /// The session number, which increases within a connection.
     pub session: u64,
-    /// The append.
     pub append: Append,
 }
 
@@ -224,7 +219,7 @@ pub struct AppendFrame {
 pub struct AppendAnswer {
     /// The session.
     pub session: u64,
-    /// What became of it. Anything but a match ends the session.
+    /// The result. Anything but a match ends the session.
     pub outcome: Result<AppendOutcome, Refusal>,
 }
 
@@ -242,7 +237,7 @@ pub enum SnapshotFrame {
         /// Its files by name, with their sizes in bytes, in the order in which they are sent.
         files: BTreeMap<String, u64>,
     },
-    /// The next bytes of the present file, in the body.
+    /// The next bytes of the current file, in the body.
     Chunk {
         /// CRC-32C of the body.
         checksum: u32,
@@ -257,13 +252,13 @@ pub enum SnapshotFrame {
 /// The answer to each [`SnapshotFrame`].
 #[derive(Debug, Serialize, Deserialize)]
 pub enum SnapshotAnswer {
-    /// Go on.
+    /// Send the next frame.
     Continue,
-    /// Still at work; the deadline starts anew.
+    /// Verification or installation is still running. This resets the sender's timeout.
     Working,
-    /// It was handed to Raft; this is the node's vote after it.
+    /// The snapshot was passed to Raft. Contains the node's vote afterwards.
     Done(VoteRecord),
-    /// It is given up.
+    /// The transfer is aborted.
     Refused(Refusal),
 }
 
@@ -346,7 +341,7 @@ impl From<AppendOutcome> for StreamAppendResult<LogTypes> {
 }
 
 impl Append {
-    /// An append as it is sent, with its body. Payloads of proposals are shared, never copied.
+    /// Converts a request to its wire form and body. Proposal payloads are shared, not copied.
     pub fn of(request: AppendEntriesRequest<LogTypes>) -> (Self, Vec<Bytes>) {
         let mut body = Vec::new();
         let entries = request.entries.into_iter().map(|entry| {
@@ -379,13 +374,13 @@ impl Append {
         (append, body)
     }
 
-    /// The request that was sent. Payloads are slices of the body.
+    /// Converts the wire form back to a request. Payloads are slices of the body.
     ///
     /// # Errors
-    /// `InvalidData` when the body does not fit the entries, or the entries do not follow each other.
+    /// `InvalidData` if the body does not match the entries, or the entries are not consecutive.
     pub fn into_request(self, mut body: Bytes) -> io::Result<AppendEntriesRequest<LogTypes>> {
         let malformed = |what: &str| io::Error::new(io::ErrorKind::InvalidData, what.to_owned());
-        // None: after the last of all indexes there is none.
+        // `None` after index `u64::MAX`, which nothing can follow.
         let mut next = self
             .previous
             .map_or(Some(0), |previous| previous.index.checked_add(1));
@@ -429,7 +424,7 @@ impl Append {
     }
 }
 
-/// Unreachable, in openraft's words: it backs off before it tries again.
+/// Builds openraft's `Unreachable` error, after which it backs off before retrying.
 pub fn unreachable(reason: impl ToString) -> RPCError<LogTypes> {
     RPCError::Unreachable(openraft::errors::Unreachable::from_string(reason))
 }

@@ -1,17 +1,17 @@
-//! What travels between nodes, and over what.
+//! The transport between nodes: connections, messages and snapshot transfer.
 //!
-//! A pair of nodes keeps up to four connections in each direction, each mutual TLS 1.3 (or what
-//! another [`network`] gives) and each opened by a greeting in which both sides prove which incarnation of which node they are:
+//! A pair of nodes has up to four connections in each direction, one per *lane*. Each uses mutual TLS 1.3 (or
+//! another [`network`]) and opens with a greeting, in which both sides state their name and incarnation.
 //!
-//! | lane       | carries                                                       |
-//! |------------|---------------------------------------------------------------|
-//! | `Control`  | votes, heartbeats, transfers, formation: small, never delayed |
-//! | `Service`  | requests to the peer service                                  |
-//! | `Append`   | entries, pipelined, in order                                  |
-//! | `Snapshot` | one snapshot at a time, in chunks with checksums              |
+//! | lane | carries |
+//! |---|---|
+//! | `Control` | votes, heartbeats, leadership transfers and formation, which are small and must not be delayed |
+//! | `Service` | requests to the peer service |
+//! | `Append` | entries, pipelined and in order |
+//! | `Snapshot` | one snapshot at a time, in chunks with checksums |
 //!
-//! No message of Raft crosses a connection whose greeting did not succeed, and a peer speaks only
-//! for the Raft id that it greeted with.
+//! No Raft message is sent before the greeting has succeeded, and a peer can act only under the Raft ID of
+//! its greeting.
 
 pub(crate) mod acknowledged;
 pub(crate) mod appending;
@@ -62,33 +62,33 @@ use std::{
 use tokio::sync::watch;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
-/// Another node, as one wants to reach it.
+/// The node that a connection should reach.
 #[derive(Clone, PartialEq, Eq, Hash, PartialOrd, Ord, Debug)]
 pub(crate) struct Target {
     /// Its configured name; its certificate must prove it.
     pub name: String,
     /// `host:port` of its cluster listener.
     pub address: String,
-    /// The incarnation that is meant; `None` for whichever is there (formation).
+    /// The required incarnation; `None` accepts any, during formation.
     pub raft_id: Option<RaftId>,
 }
 
-/// This node's end of every connection.
+/// This node's connections to its peers, and their tasks.
 pub(crate) struct Transport {
-    /// Streams to other nodes.
+    /// Opens authenticated streams to other nodes.
     pub network: Arc<dyn Network>,
     /// The node that the transport serves.
     pub host: Arc<dyn Host>,
     /// What peers acknowledged.
     pub acknowledged: Acknowledgements,
-    /// How far the snapshots are that are being sent.
+    /// The progress of outgoing snapshots.
     pub snapshots_sent: SnapshotsSent,
-    /// What is wrong between this node and its peers.
+    /// Deduplicates log lines about problems with peers.
     pub reports: Reports,
-    /// Up to where the log is to be purged: no append stream to whoever has less goes on.
+    /// The index up to which the log is due to be purged. Append streams to followers behind it are ended.
     pub purging: watch::Sender<u64>,
     links: Mutex<BTreeMap<(Target, Lane), Link>>,
-    /// Who was connected to before, by which lane.
+    /// The peers and lanes that have been connected before, for the reconnect metric.
     connected: Mutex<BTreeSet<(String, Lane)>>,
     tasks: TaskTracker,
     /// The runtime that the node started on. A link also carries votes and heartbeats, so it must run there even
@@ -114,7 +114,7 @@ impl Transport {
         })
     }
 
-    /// The multiplexed connection to a node; made when it is first used.
+    /// Returns the multiplexed link to a node, creating it on first use.
     pub fn link(self: &Arc<Self>, target: &Target, lane: Lane) -> Link {
         let mut links = self.links.lock().unwrap_or_else(PoisonError::into_inner);
         links
@@ -123,8 +123,8 @@ impl Transport {
             .clone()
     }
 
-    /// Takes note of a connection that was made. True when it replaces an earlier one; a snapshot has
-    /// one of its own each time.
+    /// Records a new connection, and returns whether it is a reconnect. Snapshot connections never are,
+    /// because each snapshot has its own.
     fn was_connected(&self, target: &Target, lane: Lane) -> bool {
         let mut connected = self.connected.lock().unwrap_or_else(PoisonError::into_inner);
         lane != Lane::Snapshot && !connected.insert((target.name.clone(), lane))

@@ -1,8 +1,8 @@
-//! Questions and answers over one connection, many at once and in any order.
+//! Multiplexes concurrent requests to a node over one connection. Responses can arrive in any order.
 //!
-//! A link outlives its connections: it connects when it is first asked, and after a failure waits
-//! with growing, jittered pauses in which questions fail at once. Whoever asked may give up at any
-//! time; the connection is unaffected.
+//! A link outlives its connections. It connects on the first request, and after a failure backs off
+//! exponentially with jitter; requests fail immediately during the backoff. A caller can cancel at any time
+//! without affecting the connection.
 
 use super::{
     Target, Transport,
@@ -25,27 +25,27 @@ use tokio::{
     time::{Instant, timeout_at},
 };
 
-/// How many questions to one node may wait for their answers.
+/// The maximum number of pending requests to one node.
 pub(crate) const QUESTIONS: usize = 1024;
 
 const FIRST_PAUSE: Duration = Duration::from_millis(20);
 const LONGEST_PAUSE: Duration = Duration::from_secs(1);
 
-/// A handle to ask one node. Cheap to clone; the last one closes the connection.
+/// A handle for sending requests to one node. Cheap to clone; dropping the last one closes the connection.
 #[derive(Clone)]
 pub(crate) struct Link {
     asked: mpsc::Sender<Asked>,
     in_flight: Arc<Semaphore>,
 }
 
-/// Why there is no answer.
+/// Why a request got no response.
 #[derive(Debug, Clone)]
 pub(crate) enum LinkFault {
     /// No connection, or it broke.
     Unreachable(String),
     /// The deadline passed.
     TimedOut,
-    /// Too much waits for that node already.
+    /// Too many requests to that node are pending.
     Busy,
 }
 
@@ -60,7 +60,7 @@ impl std::fmt::Display for LinkFault {
 }
 
 impl Link {
-    /// Makes a link; it connects when it is first asked.
+    /// Creates a link, which connects on the first request.
     pub fn start(transport: &Arc<Transport>, target: Target, lane: Lane) -> Self {
         let (asked, questions) = mpsc::channel(QUESTIONS);
         let link = Self {
@@ -77,7 +77,7 @@ impl Link {
         link
     }
 
-    /// Asks, and waits for the answer until the deadline.
+    /// Sends a request, and waits for the response until the deadline.
     pub async fn ask(
         &self,
         question: Question,
@@ -114,7 +114,7 @@ struct Asked {
     waiting: Waiting,
 }
 
-/// Whoever waits for an answer.
+/// A caller that is waiting for a response.
 struct Waiting {
     answer: oneshot::Sender<Result<(Reply, Bytes), LinkFault>>,
     _permit: OwnedSemaphorePermit,
@@ -122,7 +122,7 @@ struct Waiting {
 
 impl Waiting {
     fn fail(self, reason: &str) {
-        // Nobody may wait any more.
+        // The caller may have canceled.
         let _ = self.answer.send(Err(LinkFault::Unreachable(reason.to_owned())));
     }
 }
@@ -180,7 +180,7 @@ impl Speaker {
     }
 }
 
-/// Speaks until the connection breaks; says why it did.
+/// Sends requests and dispatches responses until the connection ends, and returns the reason.
 async fn converse(connection: Connection, first: Asked, questions: &mut mpsc::Receiver<Asked>) -> String {
     let Connection {
         mut reader,
@@ -224,7 +224,7 @@ async fn converse(connection: Connection, first: Asked, questions: &mut mpsc::Re
         loop {
             let (answer, body) = reader.read::<Answer>().await?;
             if let Some(waiting) = locked().remove(&answer.id) {
-                // Nobody may wait any more.
+                // The caller may have canceled.
                 let _ = waiting.answer.send(Ok((answer.reply, body)));
             }
         }
@@ -245,7 +245,7 @@ async fn converse(connection: Connection, first: Asked, questions: &mut mpsc::Re
     reason
 }
 
-/// How long to wait before connecting again.
+/// The backoff before reconnecting.
 #[derive(Default)]
 struct Pause {
     length: Duration,
@@ -263,7 +263,7 @@ impl Pause {
     }
 }
 
-/// Between three quarters and five quarters of a length, so that nodes do not act in step.
+/// Randomizes a duration by ±25%, so that nodes do not act in lockstep.
 pub(crate) fn jittered(length: Duration) -> Duration {
     length * Runtime::thread_rng().random_range(768..1280) / 1024
 }

@@ -1,16 +1,17 @@
-//! How much is sent at once. The deadlines of the lanes that carry much are for one portion each, so that
-//! a portion is what the link carries in about a second: a link that carries little is slow then, and not
-//! dead, while a peer that is stuck is still given up as soon.
+//! Adapts the size of appends and snapshot chunks to a link's bandwidth.
+//!
+//! Deadlines apply to one portion each, and a portion is what the link carries in about a second. So a slow
+//! link does not time out, and a stuck peer is still detected quickly.
 
 use std::time::Duration;
 
-/// A link that does not carry so much within a deadline is taken for dead.
+/// The minimum portion. A link that cannot carry this within a deadline counts as dead.
 const LEAST_BYTES: usize = 32 * 1024;
-/// What a portion is to take until it is answered.
+/// The target time from sending a portion to its response.
 const WANTED: Duration = Duration::from_secs(1);
-/// How much greater the next one may be.
+/// The maximum factor by which a portion grows in one step.
 const GROWTH: usize = 4;
-/// How much smaller it is after one that was not answered in time.
+/// The factor by which a portion shrinks after a timeout.
 const CUT: usize = 8;
 
 /// The size of the next portion.
@@ -21,12 +22,12 @@ pub(crate) struct Portion {
 }
 
 impl Portion {
-    /// Begins with what every usable link carries in time.
+    /// Starts at the minimum, which every usable link carries in time.
     pub fn least(most_bytes: usize) -> Self {
         Self::of(LEAST_BYTES, most_bytes)
     }
 
-    /// Begins with so much.
+    /// Starts at `bytes`.
     pub fn of(bytes: usize, most_bytes: usize) -> Self {
         Self { bytes, most_bytes }
     }
@@ -35,9 +36,9 @@ impl Portion {
         self.bytes
     }
 
-    /// So much was answered after that time.
+    /// Adjusts the size after `bytes` were acknowledged in `took`.
     pub fn answered(&mut self, bytes: usize, took: Duration) {
-        // What was small tells how long the way is, and not what it carries.
+        // A small transfer measures latency, not bandwidth.
         if bytes * 2 < self.bytes {
             return;
         }
@@ -46,7 +47,7 @@ impl Portion {
         self.bytes = suits.min(self.bytes * GROWTH).clamp(LEAST_BYTES, self.most_bytes);
     }
 
-    /// No answer came in time.
+    /// Shrinks the size after a timeout.
     pub fn timed_out(&mut self) {
         self.bytes = (self.bytes / CUT).max(LEAST_BYTES);
     }
@@ -58,7 +59,7 @@ mod tests {
 
     const MOST_BYTES: usize = 1024 * 1024;
 
-    /// The portions' sizes over a link that carries so much.
+    /// The successive portion sizes over a link with this bandwidth.
     fn sizes(portion: &mut Portion, bytes_per_s: usize) -> Vec<usize> {
         let mut sizes = Vec::new();
         for _ in 0..8 {

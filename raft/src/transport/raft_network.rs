@@ -1,5 +1,5 @@
-//! openraft's network over the transport. Every method is implemented: openraft's defaults would
-//! grant pre-votes and refuse transfers.
+//! Implements openraft's network traits on top of the transport. Every method is implemented, because
+//! openraft's defaults would grant pre-votes and reject leadership transfers.
 
 use super::{
     Target, Transport,
@@ -37,13 +37,13 @@ use tokio::{
     time::Instant,
 };
 
-/// For the answer to a heartbeat at least, whatever openraft makes of it by then.
+/// The minimum time to wait for a heartbeat's response, even if openraft has given up on it.
 const HEARTBEAT_DEADLINE: Duration = Duration::from_secs(1);
 
 const FIRST_PAUSE: Duration = Duration::from_millis(20);
 const LONGEST_PAUSE: Duration = Duration::from_secs(1);
 
-/// Makes openraft's clients.
+/// Creates openraft's clients.
 pub(crate) struct NetworkFactory {
     pub transport: Arc<Transport>,
     /// One past the last entry of this node's log.
@@ -61,7 +61,7 @@ pub(crate) struct Network {
 enum Path {
     /// The append connection.
     Replication(Box<Appender>),
-    /// The control connection: heartbeats, never behind entries.
+    /// The control connection, so that heartbeats never queue behind entries.
     Heartbeat,
 }
 
@@ -94,7 +94,7 @@ impl RaftNetworkFactory<LogTypes> for NetworkFactory {
         self.network(target, node, |_| Path::Heartbeat)
     }
 
-    /// A snapshot's connection is made for each snapshot.
+    /// The path does not matter, because each snapshot opens its own connection.
     async fn new_snapshot_client(&mut self, target: u64, node: &NodeRecord) -> Network {
         self.network(target, node, |_| Path::Heartbeat)
     }
@@ -126,8 +126,8 @@ async fn ask(
     }
 }
 
-/// Sends a heartbeat, and hears the answer also if openraft has given it up: it waits as long as the voters'
-/// distance asks for, and learners may be farther.
+/// Sends a heartbeat in its own task, so that the response is recorded even after openraft's timeout. That
+/// timeout is sized for the voters, and learners may be farther away.
 async fn heartbeat(
     transport: &Arc<Transport>,
     target: &Target,
@@ -275,7 +275,7 @@ impl NetSnapshot<LogTypes> for Network {
 impl NetBackoff<LogTypes> for Network {
     fn backoff(&self) -> Option<Backoff> {
         let lengths = conclave_backoff::Backoff::new(FIRST_PAUSE, LONGEST_PAUSE).pauses();
-        // openraft waits by its own clock, which may be slower.
+        // openraft measures the pause with its own clock, which may run slower.
         let pace = Pace::here();
         Some(Backoff::new(
             lengths.map(move |length| pace.shrink(jittered(length))),

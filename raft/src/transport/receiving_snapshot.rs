@@ -1,6 +1,8 @@
-//! Receives a snapshot into a directory of its own, if there is room for it, checks every chunk and the
-//! whole, syncs it, lets the state machine verify it, and only then hands it to Raft, where a fault
-//! would be fatal. Whatever fails leaves nothing behind, and the sender hears why.
+//! Receives a snapshot from the leader.
+//!
+//! It checks for disk space, verifies each chunk and the overall digest, syncs the files, and has the state
+//! machine verify them. Only then does it pass the snapshot to Raft, where an error would be fatal. After a
+//! failure no files remain, and the sender is told why.
 
 use super::{
     Transport,
@@ -25,9 +27,9 @@ use std::{
 };
 use tokio::time::{interval, timeout};
 
-/// For one chunk to arrive.
+/// The timeout for one chunk.
 const CHUNK_DEADLINE: Duration = Duration::from_secs(30);
-/// How often the sender hears that installing goes on.
+/// How often the sender is told that the installation is still running.
 const WORKING_EVERY: Duration = Duration::from_secs(1);
 
 /// Receives one snapshot. Returns why the connection ends.
@@ -80,7 +82,7 @@ async fn receive_files(transport: &Arc<Transport>, connection: &mut Connection) 
     if connection.peer.raft_id.is_none_or(|peer| peer.0 != vote.node) {
         return Err(malformed("the snapshot is another leader's"));
     }
-    // openraft takes that for granted.
+    // openraft assumes this without checking.
     if last_log.is_none_or(|last_log| last_log.term > vote.term) {
         return Err(malformed("the snapshot is of a later term than its leader"));
     }
@@ -102,7 +104,7 @@ async fn receive_files(transport: &Arc<Transport>, connection: &mut Connection) 
     proceed(connection).await?;
     let mut digest = SnapshotDigest::default();
     for (name, &size) in &files {
-        // What else is written meanwhile takes space too.
+        // Check again for each file, because other writes use space too.
         if !transport.host.has_room_for(left_bytes) {
             return Err(Refusal::NoSpace);
         }
@@ -146,7 +148,7 @@ async fn receive_files(transport: &Arc<Transport>, connection: &mut Connection) 
     })
 }
 
-/// Verifies and installs; the sender hears meanwhile that the work goes on.
+/// Verifies and installs the snapshot, and sends keep-alive responses while that runs.
 async fn conclude(
     transport: &Transport,
     connection: &mut Connection,
@@ -181,8 +183,8 @@ async fn verify_and_install(transport: &Transport, received: Received) -> Result
     raft.install(vote, meta, data).await.map_err(Refusal::Snapshot)
 }
 
-/// Makes a file or directory durable. A failure is told at once, for nothing more may be asked of the
-/// disk: what was received is not just thrown away and sent again.
+/// Syncs a file or directory. A failure is reported as a disk failure, because a failed sync must not be
+/// retried by receiving the snapshot again.
 async fn sync(file: File, failed: impl FnOnce(&str)) -> io::Result<()> {
     let synced = off_thread(move || file.sync_all()).await;
     synced.inspect_err(|error| failed(&format!("a received snapshot could not be synced: {error}")))
@@ -198,7 +200,7 @@ async fn proceed(connection: &mut Connection) -> io::Result<()> {
     connection.writer.flush().await
 }
 
-/// Names of files that stay within the directory.
+/// Rejects file names that could escape the directory.
 fn check_names(files: &BTreeMap<String, u64>) -> io::Result<()> {
     let plain = |name: &str| {
         let mut components = Path::new(name).components();
@@ -228,7 +230,7 @@ mod tests {
             .unwrap();
         sync(File::open(folder.path()).unwrap(), tell).await.unwrap();
         assert!(told.borrow().is_empty());
-        // Linux syncs no device without a disk behind it.
+        // On Linux, syncing `/dev/null` fails.
         sync(File::open("/dev/null").unwrap(), tell).await.unwrap_err();
         assert!(told.borrow()[0].contains("could not be synced"));
     }

@@ -1,32 +1,32 @@
-//! What is wrong between this node and its peers, said once rather than at every try.
+//! Deduplicates log lines about problems with peers.
 //!
-//! While a peer is down or refuses something, Raft tries again many times a second. A line is written
-//! when a reason is new and when it is gone.
+//! While a peer is down or rejects something, Raft retries many times per second. A problem is logged only
+//! when it is new and when it is resolved.
 
 use std::{
     collections::BTreeMap,
     sync::{Mutex, PoisonError},
 };
 
-/// The present reasons, by peer and subject. As many as there are configured peers, times subjects.
+/// The current problem for each peer and subject. The number of configured peers bounds its size.
 #[derive(Default)]
 pub(crate) struct Reports {
     present: Mutex<BTreeMap<(String, Subject), String>>,
 }
 
-/// What a reason is about.
+/// What a problem concerns.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum Subject {
     /// A snapshot that is sent to the peer.
     SendingSnapshot,
     /// A snapshot that the peer sends.
     ReceivingSnapshot,
-    /// The peer calls this node's disk reverted.
+    /// The peer claims that this node's disk is reverted.
     Reverted,
 }
 
 impl Reports {
-    /// Takes note of a reason. True when it is another than the last one.
+    /// Records a problem, and returns whether it differs from the previous one.
     pub fn is_news(&self, peer: &str, subject: Subject, reason: &str) -> bool {
         let mut present = self.present.lock().unwrap_or_else(PoisonError::into_inner);
         let last = present.entry((peer.to_owned(), subject)).or_default();
@@ -37,7 +37,7 @@ impl Reports {
         true
     }
 
-    /// All is well. True when it was not before.
+    /// Clears the problem, and returns whether there was one.
     pub fn is_settled(&self, peer: &str, subject: Subject) -> bool {
         let mut present = self.present.lock().unwrap_or_else(PoisonError::into_inner);
         present.remove(&(peer.to_owned(), subject)).is_some()

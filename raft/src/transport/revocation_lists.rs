@@ -1,9 +1,8 @@
-//! Revocation lists (CRLs, RFC 5280) as an authority publishes them.
+//! Reads and checks certificate revocation lists (CRLs, RFC 5280).
 //!
-//! They are read at once and held to what would make every handshake fail later: a list that cannot be
-//! understood, or that another key signed than its authority's. What merely makes them worth less is
-//! said: a list that is out of date holds on, and an authority without one counts as having revoked
-//! nothing, for a job that fails at night must not take a cluster down.
+//! Problems that would make every handshake fail are errors at load time: a list that cannot be parsed, or
+//! that its CA did not sign. Others are warnings, so that a failed nightly CRL job cannot take a cluster
+//! down: an expired list stays in effect, and a CA without a list counts as having revoked nothing.
 
 use conclave_files::pem;
 use rustls_pki_types::{CertificateDer, CertificateRevocationListDer};
@@ -29,9 +28,9 @@ pub struct RevocationLists {
     /// The newest first.
     lists: Arc<[List]>,
     authorities: Arc<[CertificateDer<'static>]>,
-    /// When the first of them is out of date.
+    /// When the first of the lists expires.
     pub expires: Option<SystemTime>,
-    /// What an operator should know of them, each in a sentence that begins with the file.
+    /// Warnings for the operator, each starting with the file's path.
     pub remarks: Vec<String>,
 }
 
@@ -39,21 +38,20 @@ pub struct RevocationLists {
 #[derive(Debug)]
 struct List {
     encoded: CertificateRevocationListDer<'static>,
-    /// Its issuer's name as it is encoded.
+    /// The issuer's DER-encoded name.
     issuer: Vec<u8>,
     content: CertRevocationList<'static>,
 }
 
-/// Whoever shows more certificates than this, one of them with a revoked one's issuer and number, is refused
-/// without a look at their signatures.
+/// A longer chain that contains a revoked issuer and serial number is rejected without verifying its
+/// signatures.
 const SHOWN_MAX: usize = 16;
 
 impl RevocationLists {
-    /// Reads one or more lists by PEM, or one by DER. `authorities` are those whose certificates they
-    /// are about.
+    /// Reads one or more PEM lists, or one DER list. `authorities` are the trusted CAs.
     ///
     /// # Errors
-    /// What cannot be used, beginning with the file.
+    /// A list is unusable. The message starts with the file's path.
     pub fn read(path: &Path, authorities: &[CertificateDer<'_>]) -> Result<Self, String> {
         let said = |what: &dyn std::fmt::Display| format!("{}: {what}", path.display());
         let encoded = pem::revocation_lists(path).map_err(|fault| fault.to_string())?;
@@ -67,7 +65,8 @@ impl RevocationLists {
                 .iter()
                 .filter(|authority| authority.subject() == issuer)
                 .peekable();
-            // Of an authority that is not here nothing can be said: others show its certificate.
+            // The list of an unknown CA cannot be verified here, because only peers present that CA's
+            // certificate.
             if namesakes.peek().is_some()
                 && !namesakes.any(|authority| is_list_signed(&list, authority.public_key()))
             {
@@ -130,11 +129,11 @@ impl RevocationLists {
         self.lists.len()
     }
 
-    /// Whether one of these certificates is revoked, which an authority was found to vouch for.
+    /// Whether any certificate of an already verified chain is revoked.
     ///
-    /// A list is about what its own key signed. An authority that is renewed with a new key keeps its name, so
-    /// the name alone does not tell whose list it is; the library that builds chains goes by the name, and refuses
-    /// everybody whom the other key signed.
+    /// A list applies only to certificates that the same key signed. A CA that is renewed with a new key
+    /// keeps its name, so the name alone does not identify a list's issuer. The chain-building library
+    /// matches by name, and would reject every certificate of the other key.
     pub fn revoke(&self, end_entity: &CertificateDer<'_>, intermediates: &[CertificateDer<'_>]) -> bool {
         if self.lists.is_empty() {
             return false;
@@ -148,7 +147,7 @@ impl RevocationLists {
     fn revoke_one(&self, certificate: &X509Certificate<'_>, shown: &[X509Certificate<'_>]) -> bool {
         let issuer = certificate.issuer().as_raw();
         let of_its_issuer = || self.lists.iter().filter(|list| list.issuer == issuer);
-        // So that no signature is verified for whom no list names.
+        // Skip the signature checks unless a list has the serial number.
         if !of_its_issuer().any(|list| list.names(certificate)) {
             return false;
         }
@@ -169,13 +168,14 @@ impl RevocationLists {
         let mut scopes = BTreeSet::new();
         of_its_issuer()
             .filter(|list| keys.is_empty() || keys.iter().any(|key| list.is_signed_by(key)))
-            // The newest of each scope is in force.
+            // Only the newest list of each scope applies.
             .any(|list| scopes.insert(list.content.issuing_distribution_point()) && list.names(certificate))
     }
 }
 
 impl List {
-    /// Whether it has the certificate's number. An error, which there is none of after reading, counts as yes.
+    /// Whether the list has the certificate's serial number. An error, which cannot occur after loading,
+    /// counts as revoked.
     fn names(&self, certificate: &X509Certificate<'_>) -> bool {
         !matches!(self.content.find_serial(certificate.raw_serial()), Ok(None))
     }
@@ -197,8 +197,8 @@ fn is_list_signed(list: &CertificateRevocationList<'_>, key: &SubjectPublicKeyIn
     is_signed(&list.verify_signature(key), &list.signature_algorithm, key)
 }
 
-/// Whether a key signed something, by what verifying the signature gave. One of a kind that is unknown here counts,
-/// unless it is of another kind than the key.
+/// Interprets the result of a signature check. A signature with an unsupported algorithm is accepted, unless
+/// it does not match the key's type.
 fn is_signed(
     verified: &Result<(), X509Error>,
     algorithm: &AlgorithmIdentifier<'_>,
@@ -281,7 +281,7 @@ mod tests {
         let both = format!("{}{}", old.pem().unwrap(), new.pem().unwrap());
 
         let found = read(both.as_bytes(), &[&ours]).unwrap();
-        // The newest counts.
+        // The newest list is first.
         assert_eq!((found.lists.len(), &*found.lists[0].encoded), (2, &**new.der()));
         assert_eq!(found.remarks, Vec::<String>::new());
         assert_eq!(read(new.der(), &[&ours]).unwrap().lists.len(), 1);
@@ -307,7 +307,7 @@ mod tests {
             );
         }
     }
-    /// A certificate of this number, with which others can be signed.
+    /// Issues an intermediate CA certificate with this serial number.
     fn issued(
         issuer: &CertifiedIssuer<'static, KeyPair>,
         name: &str,
@@ -322,7 +322,7 @@ mod tests {
         params.signed_by(key, issuer).unwrap().der().clone()
     }
 
-    /// As after a CA was renewed, which begins to count anew.
+    /// As after a CA was renewed with a new key, and restarted its serial numbers.
     #[test]
     fn a_list_is_about_what_its_own_key_signed_whatever_the_name() {
         let folder = tempfile::tempdir().unwrap();
@@ -373,7 +373,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("lists.pem");
         let root = authority("root");
-        // Two keys of one name, neither of them here.
+        // Two intermediates with one name, neither of which is a configured CA.
         let (old, new) = (authority("between"), authority("between"));
         let revoked = format!(
             "{}{}",

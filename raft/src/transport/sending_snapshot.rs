@@ -1,6 +1,7 @@
-//! Sends a snapshot: its files in chunks, each with a checksum and a deadline of its own, and a
-//! digest over everything at the end. There is no deadline for the whole, and a chunk is no greater than
-//! what the link carries well within its own.
+//! Sends a snapshot to a follower: its files in checksummed chunks, then a digest over everything.
+//!
+//! Each chunk has its own deadline, and is sized so that the link carries it well within that. The whole
+//! transfer has no deadline.
 
 use super::{
     Target, Transport,
@@ -28,12 +29,13 @@ use std::{
 };
 use tokio::time::{Instant, timeout};
 
-/// The greatest chunk, in bytes. Each is waited for, so that a distant follower takes one a round trip.
+/// The maximum chunk size. Each chunk is acknowledged before the next, so a follower receives one per round
+/// trip.
 pub(crate) const CHUNK_BYTES: usize = 1024 * 1024;
-/// Files of one snapshot.
+/// The maximum number of files in a snapshot.
 pub(crate) const FILES_LIMIT: usize = 50_000;
-/// After a follower refused a snapshot that it had received, in part or whole, before one is sent again:
-/// it may be one who cannot take any.
+/// The pause after a follower rejected a partly or fully transferred snapshot, because it may be unable to
+/// accept any.
 const REFUSED_PAUSE: Duration = Duration::from_secs(5);
 
 /// Sends a snapshot and waits until the follower has handed it to its Raft.
@@ -89,9 +91,9 @@ pub(crate) async fn send(
     Err(unreachable(error))
 }
 
-/// Its receiver found that the snapshot is not the copy of a state. That may be the receiver's own disk or
-/// memory, and another snapshot would fare no better: only a look at what lies here tells. One look is
-/// enough; what its files are is compared each time that they are sent.
+/// Verifies this node's snapshot after the receiver rejected it as invalid. The fault may be in the
+/// receiver's disk or memory, and a new snapshot would then not help. One verification is enough, because the
+/// files' checksums are checked on every send.
 async fn look_for_the_fault(transport: &Transport, meta: SnapshotMeta, data: SnapshotData) {
     if data.is_verified() {
         return;
@@ -179,7 +181,7 @@ impl Conversation {
         Ok(whole)
     }
 
-    /// Sends one frame and waits for its answer; every sign of work starts the deadline anew.
+    /// Sends one frame and waits for its response. Each `Working` response resets the timeout.
     async fn step(&mut self, frame: &SnapshotFrame, body: Bytes) -> io::Result<SnapshotAnswer> {
         timeout(self.step_deadline, async {
             self.connection.writer.write(frame, &[body]).await?;
@@ -226,7 +228,7 @@ impl SnapshotDigest {
     }
 }
 
-/// Runs what blocks off the async threads.
+/// Runs blocking work off the async threads.
 pub(crate) async fn off_thread<T: Send + 'static>(
     work: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> io::Result<T> {
@@ -249,7 +251,7 @@ mod tests {
 
     const PIECE_BYTES: usize = 1024;
 
-    /// Carries so many bytes a second until either end is gone.
+    /// Copies at the given rate until either end closes.
     async fn carry(mut from: impl AsyncRead + Unpin, mut to: impl AsyncWrite + Unpin, bytes_per_s: u32) {
         let mut piece = [0; PIECE_BYTES];
         while let Ok(length @ 1..) = from.read(&mut piece).await {
@@ -260,7 +262,8 @@ mod tests {
         }
     }
 
-    /// Sends a file of three of the greatest chunks over such a link; returns how many bytes came.
+    /// Sends a file of three maximum-size chunks over a link with this bandwidth, and returns the bytes
+    /// received.
     async fn send_over(bytes_per_s: u32) -> io::Result<usize> {
         let folder = tempfile::tempdir()?;
         let path = folder.path().join("state");

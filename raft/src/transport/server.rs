@@ -1,10 +1,11 @@
-//! Answers other nodes.
+//! The server side of the transport: accepts connections from other nodes and handles their requests.
 //!
-//! Each connection belongs to one greeted peer and is served according to its lane. A peer speaks
-//! only for its own Raft id: a vote, append or transfer in another's name is malformed. What waits is
-//! bounded: connections, requests of a connection, bytes of appends between reading and Raft. Whoever
-//! has proven nothing yet takes no place from a peer: where too many come at once, those go that have
-//! been silent for longest. Nor do strangers fill the log.
+//! Each connection belongs to one authenticated peer and one lane. A peer can act only under its own Raft ID;
+//! a vote, append or transfer under another is rejected. Connections, requests per connection and buffered
+//! append bytes are all limited.
+//!
+//! Unauthenticated connections have a separate limit, so they cannot crowd out peers; the oldest is evicted
+//! first. Log lines about them are throttled.
 
 use super::{
     Transport,
@@ -30,15 +31,15 @@ use tokio::{
     time::{Instant, timeout},
 };
 
-/// Connections that are served at once; nodes need four each.
+/// The maximum number of authenticated connections. Each peer needs four.
 const CONNECTIONS: usize = 256;
-/// Connections at once whose other end has not greeted yet, and so may be anybody's.
+/// The maximum number of connections that have not completed the greeting.
 const STRANGERS: usize = 256;
-/// Requests of one multiplexed connection that are at work at once.
+/// The maximum number of concurrent requests on one multiplexed connection.
 const REQUESTS: usize = 1024;
-/// Bytes of appends of one connection between being read and being durable.
+/// The maximum bytes of appends per connection that have been read but are not durable yet.
 const APPEND_BYTES: usize = 32 * 1024 * 1024;
-/// For what was read to find room among what is at work.
+/// How long a request that was read may wait for capacity.
 const ROOM_DEADLINE: Duration = Duration::from_secs(30);
 
 /// Accepts connections until the transport stops.
@@ -74,7 +75,7 @@ pub(crate) async fn serve(transport: Arc<Transport>, mut listener: Box<dyn Liste
 
 static REPORTS: ReportsByKind = ReportsByKind::new();
 
-/// Says why somebody was not let in. Whoever has not proven to be a node is worth a line a minute.
+/// Logs why a connection was rejected. Unauthenticated ones get at most one line per minute and kind.
 fn refused(from: &str, fault: &ConnectFault) {
     let kind = match fault {
         ConnectFault::Refused { .. } | ConnectFault::RefusedBy { .. } => {
@@ -97,15 +98,15 @@ fn refused(from: &str, fault: &ConnectFault) {
     }
 }
 
-/// Those who have not greeted yet, in the order in which they came.
+/// The connections that have not completed the greeting, oldest first.
 #[derive(Default)]
 struct Strangers {
     here: VecDeque<oneshot::Sender<()>>,
 }
 
 impl Strangers {
-    /// Takes one more in. What it waits on ends when it is displaced; it lets go of that once it has
-    /// greeted.
+    /// Registers a connection. The returned receiver completes if it is evicted, and must be dropped after
+    /// the greeting.
     fn admit(&mut self) -> oneshot::Receiver<()> {
         if self.here.len() >= STRANGERS {
             self.here.retain(|stranger| !stranger.is_closed());
@@ -235,8 +236,8 @@ async fn raft_reply(
             Err(Refusal::Malformed)
         }
     };
-    // Whoever was removed stands for no election. Appends it may still send: a leader that removes
-    // itself has to bring the entry that does so, and only a quorum makes a leader.
+    // A removed node may not stand for election. It may still send appends: a leader that removes itself must
+    // replicate that entry, and only a quorum can make it leader.
     let stands = |node: u64| {
         in_own_name(node)?;
         if transport.host.was_removed(peer) {
@@ -288,7 +289,7 @@ async fn raft_reply(
     })
 }
 
-/// What the writer of an append connection has to say, in order.
+/// The responses that an append connection's writer sends, in order.
 enum Outgoing {
     /// The outcomes of a session's requests.
     Session {
@@ -297,7 +298,7 @@ enum Outgoing {
         window: Arc<Semaphore>,
         sizes: mpsc::UnboundedReceiver<OwnedSemaphorePermit>,
     },
-    /// Why the session goes no further.
+    /// A rejection that ends the session.
     Refused { session: u64, refusal: Refusal },
 }
 
@@ -347,7 +348,7 @@ async fn send(outgoing: &mpsc::Sender<Outgoing>, message: Outgoing) -> io::Resul
     room(outgoing.send(message)).await
 }
 
-/// Waits for room, within the deadline.
+/// Waits for a permit or a queue slot, up to [`ROOM_DEADLINE`].
 async fn room<T, E>(waiting: impl Future<Output = Result<T, E>>) -> io::Result<T> {
     match timeout(ROOM_DEADLINE, waiting).await {
         Ok(Ok(room)) => Ok(room),
@@ -359,10 +360,10 @@ async fn room<T, E>(waiting: impl Future<Output = Result<T, E>>) -> io::Result<T
     }
 }
 
-/// The requests of one session on their way to Raft.
+/// Forwards one session's appends to Raft.
 struct AppendSession {
     session: u64,
-    /// `None` once the session has ended: what still comes for it is void.
+    /// `None` once the session has ended. Its further appends are ignored.
     input: Option<Input>,
 }
 
@@ -374,7 +375,7 @@ struct Input {
 impl AppendSession {
     fn start(session: u64, raft: &Endpoint, window: &Arc<Semaphore>) -> (Self, Outgoing) {
         let (requests, mut requested) = mpsc::channel(1);
-        // Bounded by the window: each element holds a part of it.
+        // Effectively bounded, because each element holds a permit of the window.
         let (sized, sizes) = mpsc::unbounded_channel();
         let requested = futures::stream::poll_fn(move |context| requested.poll_recv(context));
         let outcomes = raft.append(requested.boxed());
@@ -391,7 +392,7 @@ impl AppendSession {
         (Self { session, input }, outgoing)
     }
 
-    /// Hands one request on. A refusal ends the session.
+    /// Forwards one append to Raft. A rejection ends the session.
     async fn append(
         &mut self,
         transport: &Transport,
@@ -430,7 +431,7 @@ async fn write_outcomes(mut writer: Writer, mut outgoing: mpsc::Receiver<Outgoin
                 mut sizes,
             } => {
                 while let Some(outcome) = outcomes.next().await {
-                    // Its part of the window is free again.
+                    // Release this append's share of the window.
                     drop(sizes.try_recv());
                     let outcome = outcome.map(Into::into).map_err(|_| Refusal::Stopping);
                     write_outcome(&mut writer, AppendAnswer { session, outcome }).await?;
@@ -455,7 +456,7 @@ mod tests {
     use super::*;
     use tokio::sync::oneshot::error::TryRecvError;
 
-    /// So that a peer that greets at once gets in, however many say nothing.
+    /// A peer that greets promptly gets in, however many connections stay silent.
     #[test]
     fn who_has_been_silent_for_longest_makes_room() {
         let mut strangers = Strangers::default();

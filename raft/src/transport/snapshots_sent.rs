@@ -1,4 +1,4 @@
-//! How far the snapshots are that this node sends, for people who wait for a node to catch up.
+//! Tracks the progress of outgoing snapshots, for operators who are waiting for a node to catch up.
 
 use crate::identity::RaftId;
 use std::{
@@ -6,7 +6,7 @@ use std::{
     sync::{Arc, Mutex, PoisonError},
 };
 
-/// How far one transfer is.
+/// The progress of one snapshot transfer.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct SnapshotProgress {
     /// Bytes that the receiver has acknowledged.
@@ -15,18 +15,18 @@ pub struct SnapshotProgress {
     pub total_bytes: u64,
 }
 
-/// The transfers that run.
+/// The transfers in progress, by receiver.
 #[derive(Clone, Default)]
 pub(crate) struct SnapshotsSent(Arc<Mutex<BTreeMap<RaftId, SnapshotProgress>>>);
 
-/// One of them, listed until it is dropped, however it ends.
+/// A guard that lists one transfer until it is dropped.
 pub(crate) struct Sending {
     transfers: SnapshotsSent,
     receiver: Option<RaftId>,
 }
 
 impl SnapshotsSent {
-    /// Lists a transfer. There is at most one to a node.
+    /// Registers a transfer. There is at most one per receiver.
     pub fn begin(&self, receiver: Option<RaftId>, total_bytes: u64) -> Sending {
         if let Some(receiver) = receiver {
             let progress = SnapshotProgress {
@@ -41,7 +41,7 @@ impl SnapshotsSent {
         }
     }
 
-    /// All that run, by receiver.
+    /// Returns all transfers in progress, by receiver.
     pub fn running(&self) -> BTreeMap<RaftId, SnapshotProgress> {
         self.change(|transfers| transfers.clone())
     }
@@ -52,7 +52,7 @@ impl SnapshotsSent {
 }
 
 impl Sending {
-    /// Counts what was acknowledged.
+    /// Adds acknowledged bytes.
     pub fn sent(&self, bytes: u64) {
         self.transfers.change(|transfers| {
             if let Some(progress) = self.receiver.and_then(|receiver| transfers.get_mut(&receiver)) {

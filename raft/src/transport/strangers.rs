@@ -1,5 +1,5 @@
-//! What a stranger can bring about is said in the log at most once a minute, with how often it happened:
-//! it costs the stranger nothing, and must not fill the disk that the log lies on.
+//! Throttles log lines that an unauthenticated party can trigger to one per minute, with a count. Such events
+//! cost an attacker nothing, and must not fill the disk.
 
 use std::{
     collections::BTreeMap,
@@ -8,15 +8,15 @@ use std::{
 };
 use tokio::time::Instant;
 
-/// Reports of one kind of event.
+/// A thread-safe log throttle for one kind of event.
 #[derive(Default)]
 pub struct Reports(Mutex<Unreported>);
 
-/// The same for several kinds, of which none hides another.
+/// A log throttle with a separate limit for each kind of event.
 #[derive(Default)]
 pub struct ReportsByKind(Mutex<BTreeMap<&'static str, Unreported>>);
 
-/// What was counted and not reported yet.
+/// The state of one throttle: the number of events since the last log line, and its time.
 #[derive(Default)]
 pub struct Unreported {
     events: u64,
@@ -24,7 +24,7 @@ pub struct Unreported {
 }
 
 impl Reports {
-    /// None yet.
+    /// Creates a throttle that logs its first event.
     pub const fn new() -> Self {
         Self(Mutex::new(Unreported::new()))
     }
@@ -36,7 +36,7 @@ impl Reports {
 }
 
 impl ReportsByKind {
-    /// None yet.
+    /// Creates a throttle that logs the first event of each kind.
     pub const fn new() -> Self {
         Self(Mutex::new(BTreeMap::new()))
     }
@@ -49,10 +49,10 @@ impl ReportsByKind {
 }
 
 impl Unreported {
-    /// Between two reports.
+    /// The minimum interval between log lines.
     const EVERY: Duration = Duration::from_secs(60);
 
-    /// Nothing yet.
+    /// Creates a state with no events.
     pub const fn new() -> Self {
         Self {
             events: 0,
@@ -60,7 +60,8 @@ impl Unreported {
         }
     }
 
-    /// Counts an event. When a report is due: how many there were since the last one, this included.
+    /// Counts an event. If a log line is due, returns the number of events since the last one, including this
+    /// one.
     pub fn count(&mut self, now: Instant) -> Option<u64> {
         self.events += 1;
         let is_due = self

@@ -1,10 +1,10 @@
-//! Mutual TLS 1.3 between nodes.
+//! The mutual TLS 1.3 configuration and certificate verification between nodes.
 //!
-//! A node is the one name `conclave://CLUSTER/NODE` in a certificate of the node CA. A certificate
-//! without exactly one such name, of another cluster, of another CA or out of its time is refused
-//! in the handshake, by both sides; so is one that was revoked, by the cluster or in a list of its CA.
-//! Nothing is resumed, so that every connection proves its certificate anew under the CA that is
-//! configured now. A node refuses to take up a certificate that its peers would refuse.
+//! A node is identified by the single URI name `conclave://CLUSTER/NODE` in a certificate from the node CA.
+//! Both sides reject a certificate that lacks exactly one such name, belongs to another cluster or CA, is
+//! outside its validity period, or was revoked by the cluster or in a CRL. Sessions are never resumed, so
+//! every connection is verified against the current CA. A node does not load a certificate that its peers
+//! would reject.
 
 use super::{
     certificates::{Certificates, Fingerprint, InUse, ShownBy},
@@ -46,7 +46,7 @@ use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 /// The scheme of the URI that names a node in its certificate.
 pub const NODE_URI_SCHEME: &str = "conclave://";
 
-/// The PEM files that a node proves itself with.
+/// The PEM files that a node authenticates with.
 #[derive(Clone, Debug)]
 pub struct TlsFiles {
     /// The node certificate, followed by intermediates.
@@ -55,18 +55,19 @@ pub struct TlsFiles {
     pub private_key: PathBuf,
     /// The certificates of the node CA.
     pub authority: PathBuf,
-    /// What is refused although that CA vouches for it.
+    /// The sources of revoked certificates.
     pub revocations: Revocations,
-    /// Whether this node is the whole cluster, so that it is nobody's client: its certificate may be for servers alone.
+    /// Whether this node is the whole cluster. It is then never a TLS client, so a server-only certificate is
+    /// enough.
     pub is_alone: bool,
 }
 
-/// Which certificates a node refuses although their authority vouches for them.
+/// The sources of certificates that are rejected although their CA signed them.
 #[derive(Clone, Default)]
 pub struct Revocations {
-    /// Revocation lists of the authority.
+    /// A file with the CA's revocation lists.
     pub lists: Option<PathBuf>,
-    /// Those that the cluster revoked, as whoever reads its state says; and those that are in use.
+    /// The cluster's own revocations, as reported from the state, and the certificates in use.
     pub certificates: Arc<Certificates>,
 }
 
@@ -97,7 +98,7 @@ pub enum CertificateFault {
     /// A file cannot be read, or does not hold what it should.
     #[error(transparent)]
     File(#[from] FileFault),
-    /// The files do not fit together.
+    /// The certificate does not match the key, the CA or this node.
     #[error("{certificate}: {reason}")]
     Unusable { certificate: PathBuf, reason: String },
     /// The revocation lists cannot be used.
@@ -133,10 +134,10 @@ pub struct NodeTls {
 }
 
 impl NodeTls {
-    /// Reads the files, and checks that they prove this node.
+    /// Reads the files, and checks that the certificate names this node.
     ///
     /// # Errors
-    /// Says which file is unusable, and why.
+    /// The error says which file is unusable, and why.
     pub fn load(files: TlsFiles, own: CertifiedName) -> Result<Self, CertificateFault> {
         let current = Configurations::load(&files, &own)?;
         current.say_remarks();
@@ -144,10 +145,10 @@ impl NodeTls {
         Ok(Self { files, own, current })
     }
 
-    /// Reads the files again. Connections that were opened with the old ones end.
+    /// Reloads the files. Connections that were opened with the old ones are closed.
     ///
     /// # Errors
-    /// What cannot be used leaves the old certificates in force.
+    /// A file is unusable. The old certificates then stay in use.
     pub fn reload(&self) -> Result<(), CertificateFault> {
         let loaded = Configurations::load(&self.files, &self.own)?;
         loaded.say_remarks();
@@ -156,12 +157,12 @@ impl NodeTls {
         Ok(())
     }
 
-    /// What would be wrong with this node's certificate, had it peers.
+    /// A defect of this node's certificate that is tolerated only because it has no peers.
     pub fn flaw(&self) -> Option<CertificateFlaw> {
         self.current().flaw
     }
 
-    /// What new connections use.
+    /// The configuration for new connections.
     pub(crate) fn current(&self) -> Configurations {
         self.current
             .read()
@@ -179,7 +180,8 @@ impl NodeTls {
     }
 }
 
-/// What TLS wants as the server's name; never sent, and never compared: nodes are known by the URI.
+/// A placeholder for the server name that rustls requires. It is never sent or compared, because nodes are
+/// identified by URI.
 pub fn unnamed_server() -> ServerName<'static> {
     ServerName::try_from("node.invalid").expect("a constant that is a valid DNS name")
 }
@@ -218,7 +220,7 @@ pub fn certified_name(certificate: &CertificateDer<'_>) -> Result<CertifiedName,
     }
 }
 
-/// The last moment of a certificate's time.
+/// The end of a certificate's validity period.
 fn end_of_time(certificate: &CertificateDer<'_>) -> Result<SystemTime, NameFault> {
     let (_, parsed) = X509Certificate::from_der(certificate).map_err(|_| NameFault::Malformed)?;
     let seconds = u64::try_from(parsed.validity().not_after.timestamp()).unwrap_or(0);
@@ -239,18 +241,18 @@ fn certified_name_in(certificate: &CertificateDer<'_>, cluster: &str) -> Result<
     }
 }
 
-/// One state of the files.
+/// The TLS configuration from one load of the files.
 #[derive(Clone)]
 pub(crate) struct Configurations {
     server: Arc<ServerConfig>,
     client: Arc<ClientConfig>,
     expires: SystemTime,
-    /// Cancelled once another state is in use.
+    /// Canceled when a reload replaces this configuration.
     replaced: CancellationToken,
     lists: RevocationLists,
     certificates: Arc<Certificates>,
     flaw: Option<CertificateFlaw>,
-    /// This node's own.
+    /// Lists this node's own certificate as in use.
     _own: Arc<InUse>,
 }
 
@@ -265,15 +267,15 @@ impl Configurations {
         TlsConnector::from(Arc::clone(&self.client))
     }
 
-    /// When this node's own certificate ends.
+    /// When this node's own certificate expires.
     pub fn expires(&self) -> SystemTime {
         self.expires
     }
 
-    /// How long a connection opened with this, to a peer at this address, may be used.
+    /// Records a peer's certificate as in use, and returns the tracker of the connection's validity.
     ///
     /// # Errors
-    /// For a peer's certificate that names no node.
+    /// The peer's certificate names no node.
     pub fn in_force(&self, chain: Option<&[CertificateDer<'_>]>, peer: &str) -> Result<InForce, NameFault> {
         let end_entity = chain.and_then(|chain| chain.first()).ok_or(NameFault::Missing)?;
         let ends = end_of_time(end_entity)?;
@@ -337,7 +339,7 @@ impl Configurations {
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let (lists, certificates) = (trust.lists.clone(), Arc::clone(&trust.certificates));
         let nodes = Arc::new(NodeVerifier::new(trust, &provider)?);
-        // What either kind of peer would refuse.
+        // Verify this node's own certificate as its peers would, in both roles.
         let is_for_one_use = |error: &TlsError| {
             matches!(
                 error,
@@ -388,7 +390,7 @@ impl Configurations {
     }
 }
 
-/// By what other nodes' certificates are judged.
+/// The inputs for verifying other nodes' certificates.
 struct Trust {
     roots: Arc<RootCertStore>,
     lists: RevocationLists,
@@ -396,8 +398,7 @@ struct Trust {
     cluster: String,
 }
 
-/// Verifies both directions alike: the chain by the web PKI's rules, and then the node's name in
-/// place of a host's.
+/// Verifies servers and clients alike: the chain by web PKI rules, then the node name instead of a host name.
 struct NodeVerifier {
     chain: Arc<dyn ClientCertVerifier>,
     algorithms: WebPkiSupportedAlgorithms,
@@ -417,7 +418,7 @@ impl NodeVerifier {
         })
     }
 
-    /// What is asked beside the chain: whether it was revoked, and whom it names.
+    /// The checks after the chain: revocation and the node name.
     fn verify_shown(
         &self,
         end_entity: &CertificateDer<'_>,

@@ -1,4 +1,4 @@
-//! The network of production: mutual TLS 1.3 over TCP.
+//! The production [`Network`]: mutual TLS 1.3 over TCP.
 
 use super::{
     network::{Incoming, Listener, Network, NetworkFault, Proven},
@@ -18,29 +18,29 @@ use tokio::{
 };
 use tokio_rustls::TlsStream;
 
-/// Bytes that were sent and not acknowledged by the peer's kernel for so long end a connection.
+/// The TCP user timeout: a connection is closed if sent data stays unacknowledged for this long.
 const TCP_UNACKNOWLEDGED: Duration = Duration::from_secs(5);
-/// Silence after which the peer's kernel is probed.
+/// The idle time before TCP keepalive probes start.
 const TCP_KEEPALIVE: Duration = Duration::from_secs(5);
 
-/// What is read of a connection at once. TLS by itself asks for 4 KiB at a time, and an entry has many.
+/// The read buffer size. rustls alone reads 4 KiB at a time, which is much less than a typical entry.
 const READ_BYTES: usize = 32 * 1024;
 
-/// A [`Network`] of TCP connections, whose ends prove their names with node certificates.
+/// A [`Network`] of TCP connections that are authenticated with node certificates.
 pub struct TlsNetwork {
     tls: Arc<NodeTls>,
 }
 
-/// The [`Listener`] that belongs to it.
+/// The [`Listener`] for a [`TlsNetwork`].
 pub struct TlsListener {
     tls: Arc<NodeTls>,
     listener: TcpListener,
 }
 
-/// Both ends of a node that accepts on the given listener. To be called within the tokio runtime.
+/// Creates a node's network and listener from a bound TCP socket. Must be called within the tokio runtime.
 ///
 /// # Errors
-/// The listener cannot be used.
+/// The socket cannot be used.
 pub fn over_tcp(tls: NodeTls, listener: net::TcpListener) -> io::Result<(TlsNetwork, TlsListener)> {
     listener.set_nonblocking(true)?;
     let listener = TcpListener::from_std(listener)?;
@@ -98,7 +98,7 @@ impl Listener for TlsListener {
     }
 }
 
-/// A handshake's error as logs show it. `PermissionDenied`: the other end's certificate was refused.
+/// Makes a handshake error readable. The kind is `PermissionDenied` if the peer's certificate was rejected.
 fn told(error: io::Error) -> io::Error {
     let cause = error.get_ref().and_then(|inner| inner.downcast_ref());
     let kind = match cause {
@@ -122,7 +122,7 @@ fn proven(
     })
 }
 
-/// Small frames leave at once, and a peer that vanished is noticed.
+/// Sets socket options so that small frames are sent immediately and a dead peer is detected.
 fn tune(tcp: &TcpStream) -> io::Result<()> {
     use rustix::net::sockopt;
     tcp.set_nodelay(true)?;

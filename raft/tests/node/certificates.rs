@@ -1,4 +1,4 @@
-//! Who may speak to a node: only nodes of this cluster, under their own names.
+//! Tests of node authentication: only this cluster's nodes can connect, and only under their own names.
 
 use crate::support::{Authority, TestCluster};
 use conclave_raft::{
@@ -10,7 +10,7 @@ use std::{fs, time::Duration};
 /// Long enough for a node to be refused a few times.
 const A_WHILE: Duration = Duration::from_millis(1500);
 
-/// Starts `n3` beside a formed pair of three with the given change; it must stay out.
+/// Restarts `n3` of a three-node cluster with changed options, and asserts that it is not admitted.
 async fn stays_out(change: impl FnOnce(&TestCluster, &mut RaftOptions)) {
     let mut cluster = TestCluster::formed(3).await;
     cluster.admit();
@@ -79,9 +79,8 @@ async fn certificates_are_reloaded_and_a_bad_file_keeps_the_old() {
     cluster.stop().await;
 }
 
-/// A CA is replaced while the cluster runs: first both are trusted, then new certificates are
-/// taken up, then the old CA is withdrawn. Whoever still proves the old one is cut off, although it
-/// was connected before, until it takes up a new certificate.
+/// Rotates the CA in a running cluster: trust both, load new certificates, then remove the old CA. A node
+/// that still has an old certificate is disconnected until it loads a new one.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_new_authority_is_taken_up_and_the_old_one_withdrawn() {
     let cluster = TestCluster::formed(3).await;
@@ -129,7 +128,7 @@ async fn a_new_authority_is_taken_up_and_the_old_one_withdrawn() {
     cluster.stop().await;
 }
 
-/// Proposes at whichever of these nodes leads; returns the index.
+/// Proposes on whichever of these nodes is the leader, and returns the index.
 async fn propose_among(cluster: &TestCluster, names: &[&String]) -> u64 {
     let deadline = crate::support::soon();
     for name in names.iter().cycle() {
@@ -145,7 +144,7 @@ async fn propose_among(cluster: &TestCluster, names: &[&String]) -> u64 {
     unreachable!("a cycle does not end")
 }
 
-/// Each node is a server and a client to the others: what one of them would refuse is not taken up.
+/// Each node is both a server and a client, so it does not load a certificate that fails in either role.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_peers_would_refuse_is_refused_at_once_and_the_old_stays() {
     use rcgen::ExtendedKeyUsagePurpose::{ClientAuth, ServerAuth};
@@ -167,7 +166,7 @@ async fn what_peers_would_refuse_is_refused_at_once_and_the_old_stays() {
         let refused = NodeTls::load(files.clone(), own).err().unwrap().to_string();
         assert!(refused.contains("serverAuth and clientAuth"), "{refused}");
     }
-    // Its authority is not the one that is trusted.
+    // A certificate from an untrusted CA.
     let trusted = fs::read(&files.authority).unwrap();
     Authority::new().issue(directory, named);
     fs::write(&files.authority, trusted).unwrap();
@@ -181,7 +180,7 @@ async fn what_peers_would_refuse_is_refused_at_once_and_the_old_stays() {
     cluster.stop().await;
 }
 
-/// It is nobody's client, whatever lists of revoked certificates there are.
+/// A single node is never a TLS client, with or without revocation lists.
 #[test]
 fn a_node_that_is_alone_needs_a_servers_certificate_only() {
     let authority = Authority::new();

@@ -1,4 +1,4 @@
-//! Nodes that are far apart, and links that carry too little.
+//! Tests with high latency and low bandwidth between nodes.
 
 use crate::support::{PATIENCE, Quality, TestCluster, of_a_short_log, soon};
 use conclave_raft::node::{MembershipChange, RaftStatus};
@@ -11,7 +11,7 @@ const MANY_HEARTBEATS: Duration = Duration::from_secs(6);
 /// Two survivors can split the vote, but rarely several times in a row.
 const ELECTIONS_MAX: u64 = 8;
 
-/// Three nodes whose times follow their distance.
+/// Bootstraps three nodes whose election timeout adapts to the round-trip time.
 async fn formed_at(distance: impl Fn(&TestCluster)) -> TestCluster {
     let mut cluster = TestCluster::with_links(3).await;
     cluster.election_timeout = None;
@@ -19,7 +19,7 @@ async fn formed_at(distance: impl Fn(&TestCluster)) -> TestCluster {
     for name in ["n1", "n2", "n3"] {
         cluster.start(name).await;
     }
-    // The leader of the first moments may not know the distance yet.
+    // The first leader may not have measured the round-trip times yet.
     for node in cluster.nodes.values() {
         while node.raft.round_trips().len() < 2 {
             tokio::time::sleep(Duration::from_millis(10)).await;
@@ -124,7 +124,7 @@ async fn one_far_node_is_heard_and_disturbs_nobody() {
     };
     let cluster = formed_at(far).await;
     assert_calm(&cluster).await;
-    // Nor does it when it leads.
+    // The cluster also stays stable when the distant node is the leader.
     let leader = cluster.leader().await;
     let to = Some(cluster.raft_id("n3"));
     let node = &cluster.node(&leader).raft;
@@ -154,7 +154,7 @@ async fn nodes_that_come_to_be_far_apart_calm_down() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn far_nodes_whose_last_link_is_busy_go_on() {
     let mut cluster = formed_at(|cluster| cluster.change_links(round_trip(150))).await;
-    // Who has no membership yet elects nobody.
+    // A node that has no membership yet cannot vote for a new leader.
     let formed = cluster.propose("a").await;
     cluster.applied_everywhere(formed.position.index).await;
     let leader = cluster.leader().await;
@@ -162,7 +162,7 @@ async fn far_nodes_whose_last_link_is_busy_go_on() {
     cluster.change_links(round_trip(500));
     let deadline = Instant::now() + PATIENCE;
     for node in cluster.nodes.values() {
-        // Six round trips to what counts as the farthest.
+        // Six times the maximum round trip of 400 ms.
         while node.raft.election_timeout() < Duration::from_millis(2400) {
             assert!(Instant::now() < deadline, "{:?}", node.raft.round_trips());
             tokio::time::sleep(Duration::from_millis(10)).await;
@@ -218,7 +218,7 @@ async fn a_follower_catches_up_over_a_link_that_carries_little() {
     for _ in 0..80 {
         last = cluster.propose(&payload).await.position.index;
     }
-    // All of it at once would take twice as long as an answer may.
+    // Sending everything in one append would take twice the response deadline.
     let carries_little = Quality {
         delay: Duration::ZERO,
         bytes_per_s: Some(40_000),
@@ -231,7 +231,7 @@ async fn a_follower_catches_up_over_a_link_that_carries_little() {
     cluster.stop().await;
 }
 
-/// openraft purges nothing that a stream of entries may still send, and such a stream has no end.
+/// openraft purges nothing that a replication stream may still send, and a stream never ends by itself.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_follower_that_cannot_keep_up_does_not_hold_the_log() {
     const ENTRY_BYTES: u64 = 10_000;
@@ -254,7 +254,7 @@ async fn a_follower_that_cannot_keep_up_does_not_hold_the_log() {
     for _ in 0..500 {
         last = cluster.propose(&payload).await.position.index;
     }
-    // A follower that answers may hold four times the limit, where the snapshot is large.
+    // With a large snapshot, a responding follower can make the log grow to four times the limit.
     let held = |status: &RaftStatus| (last - status.purged_index.unwrap_or(0)) * ENTRY_BYTES;
     cluster
         .wait(&cluster.leader().await, "a log within its limit", |status| {
@@ -263,7 +263,7 @@ async fn a_follower_that_cannot_keep_up_does_not_hold_the_log() {
         .await;
     assert!(cluster.status(slow).applied_index < Some(last / 2));
 
-    // It is brought up to date by a snapshot, and goes on from there.
+    // The follower catches up from a snapshot and continues with the log.
     cluster.change_links(Quality::default());
     cluster.applied(slow, last).await;
     cluster.stop().await;

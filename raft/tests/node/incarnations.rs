@@ -1,5 +1,4 @@
-//! A data directory is an incarnation: wiped, old and foreign disks never take part as what they
-//! were.
+//! Tests of incarnations: a wiped, reverted or foreign disk never takes part under its old Raft ID.
 
 use crate::support::{TestCluster, copy_directory, soon};
 use conclave_raft::{
@@ -99,7 +98,7 @@ async fn a_wiped_node_takes_its_predecessors_place() {
         .change_membership(replace.clone(), soon())
         .await
         .unwrap();
-    // It votes as soon as the change is joint, with its predecessor still a member.
+    // The new incarnation votes as soon as joint consensus begins, while its predecessor is still a member.
     let status = cluster
         .wait(&wiped, "its predecessor's vote", |status| {
             status.role == Role::Follower && !status.members.contains_key(&predecessor)
@@ -113,7 +112,7 @@ async fn a_wiped_node_takes_its_predecessors_place() {
         .change_membership(replace, soon())
         .await
         .unwrap();
-    // The new incarnation carries the cluster.
+    // The cluster keeps its quorum with the new incarnation.
     let other = cluster
         .nodes
         .keys()
@@ -125,8 +124,8 @@ async fn a_wiped_node_takes_its_predecessors_place() {
     cluster.stop().await;
 }
 
-/// The first configured node may have been removed, or be cut off: the next one is asked, and the one
-/// that this names.
+/// The first configured node may be removed or partitioned, so the joining node asks the next one and follows
+/// its redirect.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_wiped_node_asks_the_others_in_turn_and_whoever_leads() {
     let mut cluster = TestCluster::formed(3).await;
@@ -147,7 +146,7 @@ async fn a_wiped_node_asks_the_others_in_turn_and_whoever_leads() {
     cluster.stop().await;
 }
 
-/// Yesterday's disk under a live leader: it is told, marks itself, and rejoins as a new incarnation.
+/// The leader detects an old copy of a disk. The node marks it, and rejoins as a new incarnation.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_old_copy_of_a_disk_is_treated_as_wiped() {
     let mut cluster = TestCluster::formed(3).await;
@@ -206,8 +205,8 @@ async fn an_old_copy_of_a_disk_is_treated_as_wiped() {
     cluster.stop().await;
 }
 
-/// A supervisor starts a node again that halted because its state differs: that node neither votes nor
-/// serves until its directory was emptied, and then it is a new incarnation.
+/// A supervisor restarts a node that halted because its state diverged. It neither votes nor serves until its
+/// directory is emptied, and then joins as a new incarnation.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_whose_state_was_disproved_does_not_start_on_it_again() {
     let mut cluster = TestCluster::formed(3).await;
@@ -234,7 +233,7 @@ async fn a_node_whose_state_was_disproved_does_not_start_on_it_again() {
         );
         assert!(refused.contains("--rescan"), "{refused}");
     }
-    // Nothing was moved: whoever looks for the cause finds it.
+    // The data is left in place for investigation.
     assert!(cluster.data_dir(&victim).join("log").is_dir());
     fs::remove_dir_all(cluster.data_dir(&victim)).unwrap();
     cluster.admit();
@@ -288,8 +287,7 @@ async fn a_log_that_ends_before_the_state_is_no_reverted_disk() {
     cluster.stop().await;
 }
 
-/// Disks that were found to be reverted are set aside one by one, until none is left: no new, empty
-/// cluster may come of that.
+/// Even if every node sets its reverted disk aside, they must not bootstrap a new, empty cluster.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nodes_whose_data_was_set_aside_form_no_new_cluster() {
     let mut cluster = TestCluster::formed(3).await;
@@ -304,7 +302,7 @@ async fn nodes_whose_data_was_set_aside_form_no_new_cluster() {
     }
     for first_is_wiped in [false, true] {
         if first_is_wiped {
-            // It is the one to propose a cluster, and knows nothing of the others' past.
+            // This node is the proposer, and its empty disk knows nothing of the old cluster.
             fs::remove_dir_all(cluster.data_dir("n1")).unwrap();
         }
         for name in names {
@@ -332,7 +330,7 @@ async fn another_clusters_disk_is_refused() {
     theirs.propose("theirs").await;
     theirs.kill("n1").await;
 
-    // The same names and an own CA: only the cluster's id tells them apart.
+    // The names are the same, so only the cluster ID tells the disks apart.
     let mut ours = ours;
     ours.kill("n1").await;
     fs::remove_dir_all(ours.data_dir("n1")).unwrap();
@@ -374,8 +372,8 @@ async fn a_state_without_its_log_is_refused_at_start() {
     assert!(refused.contains("has no identity"), "{refused}");
 }
 
-/// Two nodes are stopped while the third is missing and nothing is proposed, and the first again and again
-/// once the cluster stands. Stops between a proposal and the end of formation are tried below.
+/// Two nodes are killed before anything is proposed, and the first repeatedly once the cluster exists. The
+/// tests below cover crashes between the proposal and the end of the bootstrap.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn formation_goes_on_after_crashes_at_any_step() {
     let mut cluster = TestCluster::configure(3);
@@ -402,8 +400,8 @@ async fn formation_goes_on_after_crashes_at_any_step() {
     cluster.stop().await;
 }
 
-/// The first node has proposed a cluster and the second has accepted it; the third accepts nothing,
-/// because it is configured otherwise, so that formation stands there.
+/// Stalls the bootstrap: the first node has proposed and the second has accepted, but the third rejects the
+/// proposal because its configuration differs.
 async fn standing_between_accepting_and_initialising() -> (TestCluster, ClusterId) {
     let mut cluster = TestCluster::configure(3);
     cluster.start("n1").await;
@@ -419,7 +417,7 @@ async fn standing_between_accepting_and_initialising() -> (TestCluster, ClusterI
     (cluster, accepted.cluster_id.unwrap())
 }
 
-/// The third node, configured as the others are.
+/// Restarts the third node with the correct configuration.
 async fn correct_the_third(cluster: &mut TestCluster) {
     cluster.kill("n3").await;
     cluster.start("n3").await;
@@ -441,7 +439,7 @@ async fn nodes_killed_between_accepting_and_initialising_go_on() {
         .await;
     assert_eq!((again.cluster_id, again.raft_id), (Some(id), Some(RaftId(2))));
     assert!(again.members.is_empty() && again.leader.is_none(), "{again:?}");
-    // The proposer comes back with the same proposal, and goes on asking.
+    // The proposer restarts with the same proposal, and keeps sending it.
     cluster.kill("n1").await;
     cluster.start("n1").await;
     correct_the_third(&mut cluster).await;
@@ -453,7 +451,7 @@ async fn nodes_killed_between_accepting_and_initialising_go_on() {
     cluster.stop().await;
 }
 
-/// Its acceptance counted, and nothing else of it remains: it comes back as another incarnation.
+/// The wiped node's acceptance still counts, and it rejoins as a new incarnation.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_wiped_between_accepting_and_initialising_joins() {
     for _ in 0..ATTEMPTS {
@@ -479,8 +477,8 @@ async fn a_node_wiped_between_accepting_and_initialising_joins() {
     panic!("the wiped node took its old id every time");
 }
 
-/// The third node asks the others whether a cluster exists, accepts one while its inquiry is delayed, and then hears
-/// that this cluster is formed. Joining it would leave a member that no node is.
+/// The third node asks whether a cluster exists, accepts one while its inquiry is delayed, and then learns
+/// that this cluster is formed. Joining it would leave an orphaned member.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_that_hears_of_its_own_cluster_asks_for_no_other_id() {
     for _ in 0..ATTEMPTS {
@@ -512,8 +510,8 @@ async fn a_node_that_hears_of_its_own_cluster_asks_for_no_other_id() {
     panic!("the inquiry timed out every time before the cluster was formed");
 }
 
-/// The proposal is gone, and another node is bound to it: nothing is proposed again until an operator
-/// empties that node.
+/// The proposal is lost, but another node has accepted it. Nothing new is proposed until an operator empties
+/// that node.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_proposer_wiped_before_initialising_proposes_nothing_else() {
     let (mut cluster, id) = standing_between_accepting_and_initialising().await;

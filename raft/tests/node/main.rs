@@ -1,5 +1,5 @@
-//! Whole nodes over real sockets, in one process: one program, because linking is what building
-//! tests costs.
+//! Integration tests of complete nodes over loopback sockets, in one process. They share one binary, because
+//! linking dominates the build time.
 
 mod certificates;
 mod distance;

@@ -1,4 +1,4 @@
-//! Members come, vote, hand over and go.
+//! Tests of membership changes, leadership transfer, snapshot transfer and full disks.
 
 use crate::support::{PATIENCE, TestCluster, of_a_short_log, soon};
 use bytes::Bytes;
@@ -88,7 +88,7 @@ async fn a_removal_that_would_lose_the_quorum_is_refused() {
     drop(followers);
     let alive_id = cluster.raft_id(&alive);
     let gone_id = cluster.raft_id(&gone);
-    // One that the leader has not heard of yet would be taken for silent before it is.
+    // A member that the leader has not heard from yet would count as silent too early.
     cluster
         .wait(&leader, "a member", |status| {
             status.members[&gone_id].last_acknowledged_ms.is_some()
@@ -142,7 +142,7 @@ async fn a_node_that_may_not_lead_is_not_elected() {
     let mut followers = cluster.nodes.keys().filter(|name| **name != leader).cloned();
     let (barred, free) = (followers.next().unwrap(), followers.next().unwrap());
     drop(followers);
-    // Else the one that is barred may be the only one left that has the last entry.
+    // Otherwise the barred node may be the only survivor with the last entry.
     let last = cluster.propose("before").await.position.index;
     cluster.applied_everywhere(last).await;
     cluster.node(&barred).raft.set_may_lead(false);
@@ -152,8 +152,8 @@ async fn a_node_that_may_not_lead_is_not_elected() {
     cluster.stop().await;
 }
 
-/// Three nodes, one of which was stopped and missed so much that the leader has purged what it needs:
-/// its name, the leader's, and the last index.
+/// Creates three nodes, one of which is stopped and behind the leader's purged log. Returns the cluster, that
+/// node's name, the leader's name and the last index.
 async fn one_far_behind() -> (TestCluster, String, String, u64) {
     let mut cluster = TestCluster::configure(3);
     cluster.snapshots = of_a_short_log();
@@ -187,7 +187,7 @@ async fn a_node_far_behind_gets_a_snapshot() {
     let (mut cluster, behind, _, last) = one_far_behind().await;
     cluster.start(&behind).await;
     cluster.applied(&behind, last).await;
-    // What is applied is told a little before the status.
+    // The applied index is published slightly before the status.
     let has_one = |status: &RaftStatus| status.snapshot_index.is_some();
     cluster.wait(&behind, "its snapshot", has_one).await;
     assert_eq!(cluster.node(&behind).journal.proposals().len(), 100);
@@ -196,7 +196,7 @@ async fn a_node_far_behind_gets_a_snapshot() {
     cluster.stop().await;
 }
 
-/// A snapshot that is not what it claims to be is refused; its receiver lives, its sender hears of it.
+/// An invalid snapshot is rejected. The receiver keeps running, and the sender is told.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_bad_snapshot_is_refused_and_another_taken() {
     for bad_at_its_sender in [true, false] {
@@ -204,10 +204,10 @@ async fn a_bad_snapshot_is_refused_and_another_taken() {
     }
 }
 
-/// A follower finds a snapshot to be bad. Only where its sender does too is another taken.
+/// A follower rejects a snapshot as invalid. A new one is taken only if the sender's verification fails too.
 async fn refused_once(bad_at_its_sender: bool) {
     let (mut cluster, behind, leader, last) = one_far_behind().await;
-    // What the log grew by since does not make it take another.
+    // Wait until the remaining log growth is too small to trigger another snapshot.
     let settled = |status: &RaftStatus| status.snapshot_index.is_some_and(|index| last - index < 20);
     cluster.wait(&leader, "its last snapshot", settled).await;
     let journal = cluster.node(&leader).journal.clone();
@@ -278,7 +278,7 @@ async fn a_full_disk_hands_over_and_resumes_by_itself() {
             .wait_applied(applied.position.index, deadline)
             .await
     );
-    // Whoever leads tells whose disk is full, and how much it misses.
+    // The leader reports whose disk is full, and how far behind it is.
     disk_is_known(&cluster, &full, |disk| {
         disk.below_reserve == Some(true) && disk.behind_bytes > Some(0)
     })
@@ -292,7 +292,7 @@ async fn a_full_disk_hands_over_and_resumes_by_itself() {
     cluster.stop().await;
 }
 
-/// Waits until the leader knows such a thing of a member's disk.
+/// Waits until the leader's view of a member's disk satisfies `is`.
 async fn disk_is_known(cluster: &TestCluster, name: &str, is: impl Fn(&MemberDisk) -> bool) {
     let raft_id = cluster.status(name).raft_id.expect("a member has an id");
     let end = tokio::time::Instant::now() + PATIENCE;
@@ -370,7 +370,7 @@ async fn below_its_second_reserve_a_node_votes() {
         .wait(&full, "a full disk", |status| status.out_of_space)
         .await;
     cluster.kill(&leader).await;
-    // With one's own vote alone nobody is elected; and a full node does not stand.
+    // A node cannot win with its own vote alone, and a full node does not stand for election.
     let elected = cluster
         .wait(&next, "office", |status| status.role == Role::Leader)
         .await;
@@ -384,7 +384,7 @@ async fn below_its_second_reserve_a_node_votes() {
     cluster.stop().await;
 }
 
-/// A leader dies between the two steps of a change: the next one finishes it, by itself.
+/// A leader dies during joint consensus, and the next one finishes the change automatically.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_change_that_was_left_between_its_steps_is_finished() {
     let mut cluster = three_and_a_waiting_one().await;
@@ -397,7 +397,7 @@ async fn a_change_that_was_left_between_its_steps_is_finished() {
     let applied = cluster.propose("a").await;
     cluster.applied("n4", applied.position.index).await;
 
-    // Disks that take nothing at all keep the first step from being committed.
+    // Completely full disks keep the first step from being committed.
     let leader = cluster.leader().await;
     let mut others = ["n1", "n2", "n3"].to_vec();
     others.retain(|name| *name != leader);
@@ -417,7 +417,7 @@ async fn a_change_that_was_left_between_its_steps_is_finished() {
     cluster.kill(&leader).await;
     assert!(promoting.await.unwrap().is_err());
 
-    // Only the node that has the first step is elected. Nobody asks it for the second.
+    // Only the node that has the first step can be elected. No caller requests the second.
     for name in &others {
         cluster.free_space(name, 1_000_000);
         cluster
@@ -448,7 +448,7 @@ async fn an_ordinary_entry_does_not_hold_up_what_frees_full_disks() {
     for name in &others {
         cluster.kill(name).await;
     }
-    // It reaches nobody.
+    // The entry reaches no follower.
     let before = cluster.status(&leader);
     let node = cluster.node(&leader).raft.clone();
     let ordinary = tokio::spawn(node.propose(before.term, Bytes::from_static(b"ordinary")));
@@ -457,7 +457,7 @@ async fn an_ordinary_entry_does_not_hold_up_what_frees_full_disks() {
             status.last_log_index > before.last_log_index
         })
         .await;
-    // A leader that still believed in them would hand over to one of them.
+    // A leader that still thought they had space would transfer leadership to one of them.
     cluster
         .wait(&leader, "silent followers", |status| {
             let mut others = status
@@ -493,7 +493,7 @@ async fn an_ordinary_entry_does_not_hold_up_what_frees_full_disks() {
         .propose(term, Bytes::from_static(b"x"))
         .await;
     assert!(matches!(refused, Err(ProposeError::NoSpace)), "{refused:?}");
-    // Once there is space, and the leader has heard of it, everything is taken again.
+    // Once the leader learns that there is space, ordinary entries are accepted again.
     for name in ["n1", "n2", "n3"] {
         cluster.node(name).raft.set_may_lead(true);
         cluster.free_space(name, 1_000_000);

@@ -1,4 +1,4 @@
-//! Three nodes form a cluster, keep one log, and survive their leaders.
+//! Tests of bootstrap, replication and failover.
 
 use crate::support::{PATIENCE, TestCluster, soon};
 use bytes::Bytes;
@@ -224,7 +224,7 @@ async fn a_leader_whom_nobody_answers_stops_without_waiting() {
         })
         .await;
     let node = cluster.nodes.remove(&leader).unwrap();
-    // Trying to hand over until its grace is used up would take far longer.
+    // Retrying a leadership transfer for the whole grace period would take far longer.
     let stopped = node.raft.shutdown(PATIENCE * 10);
     assert!(tokio::time::timeout(PATIENCE, stopped).await.is_ok());
 }

@@ -1,5 +1,5 @@
-//! The log's files as a crash or a failing disk leaves them: a torn tail is tolerated, damage before
-//! it refuses to start and names the file.
+//! Tests of the log's files after a crash or corruption. A torn tail is tolerated; earlier corruption stops
+//! startup with an error that names the file.
 
 use crate::support::{append, options, proposal};
 use conclave_raft::{
@@ -181,7 +181,7 @@ async fn a_damaged_or_missing_file_refuses_to_start_and_is_named() {
             let path = segments(flipped.path()).remove(number);
             flip(&path, 100_000);
             assert_refused(flipped.path(), &path);
-            // The length is right, and nothing is there.
+            // The file has the right length, but only zeros.
             let zeroed = copy(folder.path());
             let path = segments(zeroed.path()).remove(number);
             let length = fs::metadata(&path).unwrap().len() as usize;
@@ -226,7 +226,7 @@ async fn purged_entries_give_their_space_back() {
     store.reclaim().await.unwrap();
     assert_eq!(entries(&mut store).await.len(), 1);
     drop(store);
-    // The entry's, and perhaps the one that is written to.
+    // The last entry's segment, and perhaps the one being written.
     assert!(segments(folder.path()).len() <= 2);
     assert_eq!(entries(&mut open(folder.path()).unwrap()).await.len(), 1);
 }

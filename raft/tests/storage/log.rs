@@ -1,5 +1,5 @@
-//! What the log promises: nothing acknowledged is lost in a power cut, concurrent appends share a
-//! sync, reads are bounded in bytes, and a failed disk ends everything.
+//! Tests of the log store: acknowledged writes survive a power cut, concurrent appends share a sync, reads
+//! are limited in bytes, and a disk failure is fatal.
 
 use crate::support::{Journal, append, open, options, proposal};
 use bytes::Bytes;
@@ -41,7 +41,7 @@ impl GatedEngine {
         self.gate.1.notify_all();
     }
 
-    /// Waits until a write stands before the gate.
+    /// Waits until a write is blocked at the gate.
     fn wait_for_a_write(&self) {
         let mut gate = self.gate.0.lock().unwrap();
         while !gate.waiting {
@@ -74,7 +74,7 @@ impl LogEngine for GatedEngine {
         self.engine.write(batch, durability)
     }
 
-    /// With a sync, as in segments.
+    /// Syncs, as the segment engine does.
     fn reclaim(&self, _keys: Range<Bytes>) -> io::Result<()> {
         self.engine.write(Batch::default(), Durability::Synced)
     }
@@ -325,7 +325,7 @@ async fn nothing_is_purged_before_the_state_is_durable() {
     assert_eq!(entries(&mut open(&engine.crash()), 0..10).await.len(), 2);
 }
 
-/// What a snapshot that was installed leaves of the log: nothing, and the place where it goes on.
+/// After a snapshot is installed, the log has no entries, only the position at which it continues.
 #[tokio::test]
 async fn where_the_log_goes_on_after_a_snapshot_survives_a_power_cut() {
     let engine = SimulatedEngine::default();
@@ -388,7 +388,7 @@ async fn a_damaged_or_missing_entry_refuses_to_start_and_is_named() {
     assert!(refused(&damaged).contains("log entry 1 in simulated is damaged"));
 }
 
-/// What openraft may ask of the log.
+/// An operation that openraft may request.
 #[derive(Clone, Debug)]
 enum Step {
     Append { count: u64, acknowledged: bool },
@@ -407,7 +407,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
     prop::collection::vec(step, 1..40)
 }
 
-/// The log as one should find it: the first index, the terms from there on, the vote's term.
+/// The log's observable state: the first index, the terms of the entries, and the vote's term.
 type Found = (u64, Vec<u64>, Option<u64>);
 
 async fn found(store: &mut LogStore) -> Found {
@@ -429,7 +429,7 @@ async fn found(store: &mut LogStore) -> Found {
 async fn an_abandoned_log_brings_a_state_up_to_date() {
     let engine = SimulatedEngine::default();
     let mut store = open(&engine);
-    // Several runs, for each is bounded in bytes.
+    // Enough for several apply batches, which are limited in bytes.
     let entries = (0..9).map(|index| proposal(1, index, vec![7; 1 << 20]));
     let appended = append(&mut store, entries.collect()).await;
     appended.await.unwrap().unwrap();

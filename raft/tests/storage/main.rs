@@ -1,4 +1,4 @@
-//! What lies on a disk: the log, the state machine behind openraft, and both after a crash.
+//! Integration tests of the log and the state machine adapter, including crash recovery.
 
 mod disk;
 mod log;

@@ -1,4 +1,4 @@
-//! How long a synced append takes, beside RocksDB, which earlier versions kept the log in.
+//! Benchmarks a synced append in segment files against one in RocksDB.
 
 use bytes::Bytes;
 use conclave_raft::storage::{

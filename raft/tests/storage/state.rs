@@ -1,5 +1,5 @@
-//! The state machine behind openraft: applies are bounded in bytes, snapshots name exactly what
-//! they contain, and an installation keeps what it installed.
+//! Tests of the state machine adapter: applies are limited in bytes, snapshots name exactly what they
+//! contain, and an installed snapshot is retained.
 
 use crate::support::{Journal, proposal};
 use conclave_raft::{

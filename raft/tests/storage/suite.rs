@@ -1,4 +1,4 @@
-//! openraft's own storage suite passes over segment files and over the simulated one.
+//! Runs openraft's storage test suite on the segment engine and the simulated engine.
 
 use crate::support::{Journal, options};
 use conclave_raft::{

@@ -1,8 +1,10 @@
-//! Makes the next segment before it is needed, and fills it with zeros: a sync of what is written over them has no
-//! blocks and no length to record, which takes a third less time and spares the slowest puts.
+//! Preallocates the next segment in the background and fills it with zeros.
 //!
-//! Invariant: nobody waits for it and nothing depends on it. It takes no space that is scarce, and where it fails the
-//! next segment grows as it is written.
+//! A sync of data written over zeros has no new blocks or file length to record. It takes a third less time,
+//! which also lowers the tail latency of puts.
+//!
+//! Invariant: preallocation is optional, and nothing waits for it. It is skipped when disk space is short.
+//! Without it, the next segment grows as it is written.
 
 use super::{
     super::durable_directory::sync_directory,
@@ -21,16 +23,17 @@ use std::{
     time::Duration,
 };
 
-/// Its name until it is a segment.
+/// The file's name while it is being filled.
 pub(super) const UNFINISHED: &str = "segment.unfinished";
 
-/// So much has to be free: what a node needs to empty itself is never taken.
+/// Preallocation needs this much free space, so that it never takes what a node needs to recover from a full
+/// disk.
 const SPARE_BYTES: u64 = 256 * 1024 * 1024;
-/// So much is written at a time, with a pause after it: the log's own syncs wait for no more.
+/// Bytes per write, each followed by a pause, so that the log's own syncs wait for no more than this.
 const PORTION_BYTES: usize = 512 * 1024;
 const PAUSE: Duration = Duration::from_millis(20);
 
-/// Makes one segment at a time. Dropped, it ends at once and leaves none that was not taken.
+/// Preallocates one segment at a time. Dropping it cancels the work and removes an unused segment.
 pub(super) struct Ahead {
     shared: Arc<Shared>,
     thread: Option<JoinHandle<()>>,
@@ -44,24 +47,24 @@ struct Shared {
 }
 
 struct State {
-    /// The number of the segment that is made.
+    /// The number of the segment being prepared.
     next: u32,
     phase: Phase,
 }
 
 enum Phase {
-    /// Nothing was asked for yet.
+    /// No segment has been requested yet.
     Idle,
     Making,
     Ready(Segment),
-    /// There is none this time.
+    /// Preallocation failed or was skipped for this segment.
     GivenUp,
-    /// The names in the directory could not be synced.
+    /// The directory could not be synced.
     Failed(io::Error),
 }
 
 impl Ahead {
-    /// For the segment with this number and those after it.
+    /// `next` is the number of the first segment to prepare.
     pub(super) fn new(directory: &Path, segment_bytes: u32, next: u32) -> Self {
         let state = State {
             next,
@@ -79,10 +82,10 @@ impl Ahead {
         }
     }
 
-    /// Begins to make the next segment, unless that was asked for already. Returns whether it is ready, or the
-    /// sync that failed meanwhile.
+    /// Starts preparing the next segment, unless that has already happened. Returns whether it is ready, or
+    /// the error of a failed sync.
     pub(super) fn prepare(&mut self) -> io::Result<bool> {
-        // Else one is just being put in its place.
+        // If the lock is held, the background thread is renaming a segment into place.
         let Ok(mut state) = self.shared.state.try_lock() else {
             return Ok(false);
         };
@@ -101,12 +104,13 @@ impl Ahead {
             Phase::GivenUp
         };
         drop(state);
-        // The one before has ended: it made the segment that was taken.
+        // The previous thread has finished its work.
         self.thread = started.ok();
         Ok(false)
     }
 
-    /// The segment with this number, the next one, and whether it was filled. From now on the one after it is made.
+    /// Returns segment `number`, creating it if none is ready, and whether it was preallocated. Preparation
+    /// then moves on to the following segment.
     pub(super) fn take(&mut self, number: u32) -> io::Result<(Segment, bool)> {
         let mut state = self.shared.lock();
         let made = if matches!(state.phase, Phase::Making) {
@@ -114,13 +118,14 @@ impl Ahead {
         } else {
             match std::mem::replace(&mut state.phase, Phase::Idle) {
                 Phase::Ready(segment) => Some(segment),
-                // Never tried again.
+                // A failed sync is never retried.
                 Phase::Failed(error) => return Err(error),
                 Phase::Idle | Phase::Making | Phase::GivenUp => None,
             }
         };
         let is_filled = made.is_some();
-        // Before the one after it can get its name: there is no gap between segments.
+        // Create it under the lock, before the following segment can be named, so that the numbers have no
+        // gap.
         let segment = match made {
             Some(segment) => segment,
             None => Segment::create(&self.shared.directory, number)?,
@@ -134,7 +139,7 @@ impl Drop for Ahead {
     fn drop(&mut self) {
         self.shared.ends.store(true, Ordering::Relaxed);
         if let Some(thread) = self.thread.take() {
-            // It reports its own errors.
+            // The thread reports its own errors.
             let _ = thread.join();
         }
         if let Phase::Ready(segment) = &self.shared.lock().phase {
@@ -168,7 +173,7 @@ impl Shared {
                 if !self.ends.load(Ordering::Relaxed) {
                     tracing::warn!(%error, "no space is allocated ahead for the log; it grows as it is written");
                 }
-                // The next start removes it too.
+                // If this fails, the next start removes the file.
                 let _ = fs::remove_file(&unfinished);
                 Phase::GivenUp
             }

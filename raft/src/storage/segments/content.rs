@@ -1,4 +1,5 @@
-//! What the log holds, as readers see it: small values in memory, and where each entry lies.
+//! The in-memory index of a segmented log: the location of each entry, and the values of all other keys
+//! ("small values").
 
 use super::{
     super::{
@@ -14,7 +15,7 @@ use std::{
     ops::Range,
 };
 
-/// Where an entry's value lies. A log may have millions of entries: twelve bytes each.
+/// The location of an entry's value. It takes 12 bytes, because a log can have millions of entries.
 #[derive(Clone, Copy)]
 pub(super) struct Place {
     pub(super) segment: u32,
@@ -22,22 +23,22 @@ pub(super) struct Place {
     pub(super) bytes: u32,
 }
 
-/// The log's present content.
+/// The index of the log's current content.
 #[derive(Default)]
 pub(super) struct Content {
-    /// The first segment that counts.
+    /// The oldest segment that is still needed.
     pub(super) oldest: u32,
     small: BTreeMap<Bytes, Bytes>,
     held: Held,
-    /// Of each entry that is held.
+    /// The location of each entry, in order.
     places: VecDeque<Place>,
 }
 
 impl Content {
-    /// Each segment begins with all small values.
+    /// The size limit of a small value, because all of them are copied to the start of each segment.
     const SMALL_VALUE_LIMIT_BYTES: usize = 1024 * 1024;
 
-    /// Whether these changes can be made: entries follow one another, and go at either end.
+    /// Validates a batch: entries must be appended consecutively, and deleted only at either end.
     pub(super) fn check(&self, batch: &Batch) -> io::Result<()> {
         let mut held = self.held;
         for change in batch.changes() {
@@ -59,8 +60,8 @@ impl Content {
         Ok(())
     }
 
-    /// Takes in a record that was written, whose value lies here in its segment. `None`: it does not follow what is
-    /// held.
+    /// Indexes a written record whose value is at offset `at` of `segment`. Returns `None` if it is
+    /// inconsistent with the index.
     pub(super) fn take_in(&mut self, record: &Record<'_>, segment: u32, at: u32) -> Option<()> {
         match record {
             Record::Put { key, value } => {
@@ -93,17 +94,18 @@ impl Content {
         Some(())
     }
 
-    /// The value of a key that is no entry's.
+    /// The value of a non-entry key.
     pub(super) fn small(&self, key: &[u8]) -> Option<&Bytes> {
         self.small.get(key)
     }
 
-    /// What is no entry, by key.
+    /// All non-entry keys and their values, in key order.
     pub(super) fn all_small(&self) -> impl Iterator<Item = (&Bytes, &Bytes)> {
         self.small.iter()
     }
 
-    /// What lies in a range of keys now: small ones before entries, entries, small ones after them.
+    /// Returns what a key range contains now: small values that sort before the entries, the entries, and
+    /// small values after them.
     pub(super) fn within(&self, keys: &Range<Bytes>) -> Found {
         let mut found = Found::default();
         if keys.is_empty() {
@@ -127,13 +129,13 @@ impl Content {
         found
     }
 
-    /// The first segment in which an entry counts.
+    /// The segment that contains the first entry.
     pub(super) fn first_needed(&self) -> Option<u32> {
         self.places.front().map(|place| place.segment)
     }
 }
 
-/// What a scan goes through, in order.
+/// The contents of a key range, in scan order.
 #[derive(Default)]
 pub(super) struct Found {
     pub(super) before: Vec<(Bytes, Bytes)>,
@@ -143,7 +145,7 @@ pub(super) struct Found {
     pub(super) after: Vec<(Bytes, Bytes)>,
 }
 
-/// The entries that are held, without a hole.
+/// The contiguous range of entry indexes in the log.
 #[derive(Clone, Copy, Default)]
 struct Held {
     first: u64,
@@ -151,7 +153,7 @@ struct Held {
 }
 
 impl Held {
-    /// `None`: it does not follow the last one. The first may have any index.
+    /// Returns `None` unless `index` follows the last entry. The first entry may have any index.
     fn append(&mut self, index: u64) -> Option<()> {
         let end = index.checked_add(1)?;
         if self.first == self.end {
@@ -163,7 +165,7 @@ impl Held {
         Some(())
     }
 
-    /// Returns what was removed. `None`: a hole would be left.
+    /// Returns the removed range, or `None` if the removal would leave a gap.
     fn remove(&mut self, from: &[u8], to: &[u8]) -> Option<Range<u64>> {
         let removed = self.within(from, to);
         if removed.start == self.first {
@@ -176,7 +178,7 @@ impl Held {
         Some(removed)
     }
 
-    /// Those whose keys lie in a range.
+    /// The indexes whose keys are in `from..to`.
     fn within(&self, from: &[u8], to: &[u8]) -> Range<u64> {
         let start = self.first_not_before(from);
         start..self.first_not_before(to).max(start)
@@ -186,7 +188,7 @@ impl Held {
         if let Some(index) = index_of(key) {
             return index.clamp(self.first, self.end);
         }
-        // Any other key lies before all entries or after them, or among them by a part of an index.
+        // Any other key can sort before, after or among the entries, so search for it.
         let (mut low, mut high) = (self.first, self.end);
         while low < high {
             let middle = low + (high - low) / 2;

@@ -41,8 +41,8 @@ impl SegmentDisk {
         }
     }
 
-    /// Opens the log for whoever writes nothing to it. A torn tail is cut off, as at a start, but the log of an earlier version
-    /// is not taken over: that version still starts on it.
+    /// Opens the log for reading only. A torn tail is truncated, as at startup, but a legacy RocksDB log is
+    /// not migrated, so that the build that wrote it can still start on it.
     ///
     /// # Errors
     /// As [`SegmentEngine::open`].
@@ -74,24 +74,25 @@ impl LogDisk for SegmentDisk {
     }
 }
 
-/// A [`LogEngine`] in a directory. It holds entries without a hole, which go at either end, and few other values.
+/// A [`LogEngine`] in a directory of segment files. It stores contiguous entries, which can be deleted at
+/// either end, and a few other values.
 pub struct SegmentEngine {
     directory: PathBuf,
     content: Arc<Mutex<Content>>,
     writer: Mutex<Writer>,
     is_stopping: AtomicBool,
-    // Given up last.
+    // Released last.
     _lock: DirectoryLock,
 }
 
 impl SegmentEngine {
-    /// The file by which it is seen that a process uses the log. Earlier versions took it too.
+    /// The lock file. It has the name that RocksDB uses, so it also excludes builds with a RocksDB log.
     const LOCK: &str = "LOCK";
 
-    /// Opens the log in `directory`, or makes it. One that an earlier version left is taken over.
+    /// Opens or creates the log in `directory`. A legacy RocksDB log is migrated.
     ///
     /// # Errors
-    /// Refuses a log that is open elsewhere, and one with damage before its tail, naming the file.
+    /// The log is open elsewhere, or corrupt before its tail. The error names the file.
     pub fn open(directory: &Path) -> io::Result<Self> {
         Self::open_with(directory, Sizes::default())
     }
@@ -101,7 +102,8 @@ impl SegmentEngine {
         let lock = DirectoryLock::take_by(directory, Self::LOCK)?;
         let log = layout::prepare(directory, sizes)?;
         let recovered = recover(directory, log)?;
-        // Only now: the copy was read back, and `CURRENT` is durable though a start before was killed as it wrote it.
+        // Delete RocksDB's files only now: the copy has been read back, and `CURRENT` is durable even if an
+        // earlier start was killed while writing it.
         takeover::remove_rocksdb(directory)?;
         let content = Arc::new(Mutex::new(recovered.content));
         let writer = Writer::new(
@@ -181,7 +183,7 @@ impl LogEngine for SegmentEngine {
         self.writer().write(&batch, durability)
     }
 
-    /// Whole segments, whichever the keys are: a purge is followed by this.
+    /// Deletes all segments that are no longer needed, whatever the range. It is called after a purge.
     fn reclaim(&self, _keys: Range<Bytes>) -> io::Result<()> {
         if !self.is_stopping.load(Ordering::Acquire) {
             let old = self.writer().forget_old()?;
@@ -193,7 +195,7 @@ impl LogEngine for SegmentEngine {
     fn show_metrics(&self) {
         let numbers = numbers_in(&self.directory).unwrap_or_default();
         let files = numbers.into_iter().map(|number| path_of(&self.directory, number));
-        // One may be removed meanwhile.
+        // A segment may be deleted concurrently.
         let bytes = files
             .filter_map(|path| fs::metadata(path).ok())
             .map(|file| file.len());

@@ -1,17 +1,19 @@
-//! One batch as it lies in a segment, right behind the one before: `[header][records]`, all numbers little-endian.
+//! The on-disk format of one batch in a segment. Frames follow each other directly as `[header][records]`,
+//! and all numbers are little-endian.
 //!
 //! ```text
 //! header   format: u8 = 1, three zeros
-//!          records_bytes: u32   how long what follows is
-//!          synced_bytes: u32    so much of the segment was synced when this was written
-//!          log: u32             the same random number in every frame of a log: what a file system may show of one
-//!                               that was removed is none of this one's
+//!          records_bytes: u32   length of the records
+//!          synced_bytes: u32    how much of the segment was synced when this frame was written
+//!          log: u32             a random ID, the same in every frame of a log, so that stale blocks
+//!                               of a deleted log are never taken for frames of this one
 //!          records_check: u32   crc32c of the records
-//!          header_check: u32    crc32c of the segment's number, the frame's place in it, and the fields above
+//!          header_check: u32    crc32c of the segment's number, the frame's offset, and the fields above
 //! record   kind: u8, key_bytes: u16, value_bytes: u32, key, value
 //! ```
 //!
-//! Whoever gives them another form gives `CURRENT` other words too: a header of another form is taken for none.
+//! A change to this format must also change the text of `CURRENT`, because an unknown header is treated as no
+//! frame.
 
 use std::io;
 
@@ -25,21 +27,21 @@ const DELETE: u8 = 2;
 const OLDEST: u8 = 3;
 const END: u8 = 4;
 
-/// What a frame says.
+/// One record of a frame.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Record<'a> {
     Put {
         key: &'a [u8],
         value: &'a [u8],
     },
-    /// Every key from the first up to, not including, the second is gone.
+    /// Deletes the keys from `from` up to, but not including, `to`.
     Delete {
         from: &'a [u8],
         to: &'a [u8],
     },
-    /// No segment before this one counts any more.
+    /// Segments before this one are obsolete.
     Oldest(u32),
-    /// The segment ends, and the next one follows.
+    /// Closes the segment. The log continues in the next one.
     End,
 }
 
@@ -53,7 +55,7 @@ impl Frame {
     /// A larger buffer is not kept for the next frame.
     const KEPT_BYTES: usize = 1024 * 1024;
 
-    /// Begins anew.
+    /// Resets the frame for reuse.
     pub(super) fn clear(&mut self) {
         self.bytes.clear();
         self.bytes.shrink_to(Self::KEPT_BYTES);
@@ -96,13 +98,13 @@ impl Frame {
         Ok(())
     }
 
-    /// Any bytes in place of records.
+    /// Appends arbitrary bytes as records.
     #[cfg(test)]
     pub(super) fn add_unchecked(&mut self, records: &[u8]) {
         self.bytes.extend_from_slice(records);
     }
 
-    /// Fills in the header, for this place.
+    /// Fills in the header for this segment and offset.
     pub(super) fn seal(&mut self, log: u32, segment: u32, at: u32, synced_bytes: u32) -> io::Result<()> {
         let (header, records) = self.bytes.split_at_mut(HEADER_BYTES);
         let records_bytes = u32::try_from(records.len())
@@ -126,7 +128,7 @@ impl Frame {
     }
 }
 
-/// What a header says.
+/// A decoded frame header.
 #[derive(Clone, Copy)]
 struct Header {
     records_bytes: usize,
@@ -134,17 +136,17 @@ struct Header {
     records_check: u32,
 }
 
-/// A frame that was read, whole.
+/// An intact frame that was read from a segment.
 pub(super) struct WholeFrame<'a> {
     pub(super) records: Records<'a>,
-    /// Where it ends in the segment.
+    /// The offset of the frame's end.
     pub(super) end: usize,
-    /// So much of the segment was synced when it was written.
+    /// How much of the segment was synced when the frame was written.
     pub(super) synced_bytes: u32,
 }
 
 impl<'a> WholeFrame<'a> {
-    /// The frame that begins here in a segment's bytes, if a whole one does.
+    /// Returns the frame at offset `at` of a segment, if it is intact.
     pub(super) fn at(log: u32, segment: u32, bytes: &'a [u8], at: usize) -> Option<Self> {
         let header = header_at(log, segment, bytes, at)?;
         let end = at.checked_add(HEADER_BYTES)?.checked_add(header.records_bytes)?;
@@ -157,8 +159,8 @@ impl<'a> WholeFrame<'a> {
     }
 }
 
-/// How much of a segment was synced by the word of the frames that begin after `at`, in bytes; `None` if none does.
-/// They need not be whole.
+/// The highest `synced_bytes` in any valid header after offset `at`; `None` if there is none. The frames'
+/// records need not be intact.
 pub(super) fn synced_by_later_frames(log: u32, segment: u32, bytes: &[u8], at: usize) -> Option<u32> {
     let later = (at + 1..bytes.len()).filter(|at| bytes[*at] == FORMAT[0]);
     later
@@ -190,8 +192,8 @@ fn header_check(segment: u32, at: u32, checked: &[u8]) -> u32 {
     crc32c::crc32c_append(place, checked)
 }
 
-/// The records of a frame, each with where its value begins among them. `None`: the rest is none, although its
-/// checksum is right.
+/// An iterator over a frame's records, each with the offset of its value. A `None` item means that the rest
+/// is malformed despite a valid checksum.
 #[derive(Clone)]
 pub(super) struct Records<'a> {
     bytes: &'a [u8],

@@ -1,4 +1,4 @@
-//! Any records in the frames of a segment, and any bytes after them.
+//! Fuzz test for segment files: arbitrary records in valid frames, followed by arbitrary bytes.
 
 use super::{
     content::Content,
@@ -9,7 +9,7 @@ use crate::storage::log_store::entry_key;
 use bytes::Bytes;
 use conclave_fuzz::{explore, in_bounded_memory};
 
-/// Each frame has a byte with the length of its records, and one with what was synced before it.
+/// In the input, each frame starts with one byte for the length of its records and one for `synced_bytes`.
 #[test]
 fn segment_files() {
     let records = |records: &[Record<'_>]| {
@@ -60,7 +60,7 @@ fn segment_files() {
         }
         match read {
             Ok(frames) => {
-                // What is left after the cut is whole, and says the same.
+                // After truncation the file is intact and has the same frames.
                 let left = Frames::read(1, 1, &file[..frames.end as usize], &mut Content::default());
                 assert!(left.is_ok_and(|left| left.end == frames.end && !left.is_torn));
             }

@@ -1,5 +1,7 @@
-//! How a log's directory is laid out: the file `CURRENT` says it. RocksDB keeps the name of its manifest there, so that
-//! an earlier version refuses a log in segments instead of taking it for an empty one.
+//! Detects and initializes the format of a log directory, which the file `CURRENT` records.
+//!
+//! RocksDB keeps its manifest's name in that file. So a build that stores its log in RocksDB rejects a
+//! segmented log, instead of treating it as empty.
 
 use super::{
     super::durable_directory::{replace_file, sync_directory},
@@ -16,18 +18,18 @@ const OWN: &str = "conclave log ";
 const SEGMENTS: &str = "conclave log 2 ";
 const ROCKSDB: &str = "MANIFEST-";
 
-/// What a directory holds.
+/// The format of a log directory.
 pub(super) enum Layout {
-    /// No log yet, but perhaps the beginnings of one.
+    /// No log, except perhaps an interrupted initialization.
     Nothing,
-    /// The log of an earlier version.
+    /// A legacy log in RocksDB.
     RocksDb,
-    /// With the number in all frames.
+    /// Segment files. `log` is the ID in all their frames.
     Segments { log: u32 },
 }
 
 impl Layout {
-    /// Looks at a directory.
+    /// Detects a directory's format.
     pub(super) fn of(directory: &Path) -> io::Result<Self> {
         let current = directory.join(FILE);
         let refused = |reason: &str| {
@@ -61,7 +63,7 @@ impl Layout {
     }
 }
 
-/// The number has a checksum: without it no frame is found.
+/// The text of `CURRENT`. The log's ID has a checksum, because with a wrong ID no frame would be found.
 fn says_segments(log: u32) -> String {
     let check = crc32c::crc32c(&log.to_le_bytes());
     format!(
@@ -69,8 +71,8 @@ fn says_segments(log: u32) -> String {
     )
 }
 
-/// Makes a directory one that holds its log in segments, whatever it is now. A crash at any moment leaves what the next
-/// call goes on with. RocksDB's files stay. Returns the number in all frames.
+/// Initializes or migrates a directory to the segment format, and returns the log's ID. It can be repeated
+/// after a crash at any point. RocksDB's files are not deleted.
 pub(super) fn prepare(directory: &Path, sizes: Sizes) -> io::Result<u32> {
     let layout = Layout::of(directory)?;
     remove_if_there(&directory.join(UNFINISHED))?;
@@ -81,7 +83,7 @@ pub(super) fn prepare(directory: &Path, sizes: Sizes) -> io::Result<u32> {
         Layout::RocksDb => {
             remove_segments(directory)?;
             if let Err(error) = takeover::copy_from_rocksdb(directory, sizes, new) {
-                // Perhaps for want of space: it is not kept for nothing.
+                // The disk may be full, so do not leave a partial copy.
                 let _ = remove_segments(directory);
                 return Err(error);
             }
@@ -98,8 +100,8 @@ pub(super) fn prepare(directory: &Path, sizes: Sizes) -> io::Result<u32> {
     Ok(log)
 }
 
-/// Whether there was a log, which has lost its [`FILE`]. One that was only begun has an empty segment, or RocksDB's
-/// first files.
+/// Whether a directory without [`FILE`] contains log data. An interrupted initialization leaves only an empty
+/// segment, or RocksDB's first files.
 fn holds_anything(directory: &Path) -> io::Result<bool> {
     for number in numbers_in(directory)? {
         if fs::metadata(path_of(directory, number))?.len() > 0 {

@@ -1,4 +1,4 @@
-//! Reads the segments when the log is opened, and decides what a power cut tore and what is damaged.
+//! Crash recovery: reads the segments when the log is opened, and distinguishes a torn tail from corruption.
 
 use super::{
     super::durable_directory::sync_directory,
@@ -11,18 +11,19 @@ use super::{
 use bytes::Bytes;
 use std::{fs, io, path::Path};
 
-/// The log as it was found.
+/// The recovered log.
 pub(super) struct Recovered {
     pub(super) content: Content,
-    /// The newest segment, and where it ends.
+    /// The newest segment. `end` is the offset for the next frame.
     pub(super) newest: Segment,
     pub(super) end: u32,
 }
 
-/// Reads a log, and makes all that it shows durable. `log` is the number in its frames.
+/// Reads a log and makes all its content durable. `log` is the ID in its frames.
 pub(super) fn recover(directory: &Path, log: u32) -> io::Result<Recovered> {
     let mut numbers = numbers_in(directory)?;
-    // Made ahead and never used. The one before may have been so too, and be removed already: that is no loss.
+    // Delete trailing segments that were preallocated and never used. A gap before one is harmless: that was
+    // an unused segment too.
     while let [.., before, last] = numbers[..]
         && !has_frames(log, last, &read(directory, last)?)
         && (before + 1 < last || !has_frames(log, before, &read(directory, before)?))
@@ -33,7 +34,7 @@ pub(super) fn recover(directory: &Path, log: u32) -> io::Result<Recovered> {
     let Some(&last) = numbers.last() else {
         return Err(lost(directory, 1));
     };
-    // What lies before a gap was about to be removed.
+    // Segments before a gap in the numbers were about to be deleted.
     let mut first = last;
     while first > 1 && numbers.binary_search(&(first - 1)).is_ok() {
         first -= 1;
@@ -45,7 +46,7 @@ pub(super) fn recover(directory: &Path, log: u32) -> io::Result<Recovered> {
     for number in first..=last {
         let bytes = read(directory, number)?;
         if let Some(newest) = &newest {
-            // Made ahead, and never used: else the one before would be closed.
+            // This segment must be preallocated and unused, because the previous one is not closed.
             if has_frames(log, number, &bytes) {
                 return Err(damage(newest.segment.path(), newest.end()));
             }
@@ -80,7 +81,7 @@ pub(super) fn recover(directory: &Path, log: u32) -> io::Result<Recovered> {
         return Err(lost(directory, first - 1));
     }
 
-    // Of the one before it is known that it was synced once anything is written to the newest.
+    // The previous segment is known to be synced only once the newest has a frame.
     if let Some(before) = before
         && newest.end() == 0
     {
@@ -99,7 +100,8 @@ pub(super) fn recover(directory: &Path, log: u32) -> io::Result<Recovered> {
     })
 }
 
-/// A small value of a log that nobody has open, without any change. Each segment has them all.
+/// Reads a non-entry value from a log that is not open, without changing anything. Every segment has all of
+/// these values.
 pub(super) fn look(directory: &Path, key: &[u8]) -> io::Result<Option<Bytes>> {
     let log = match Layout::of(directory)? {
         Layout::Nothing => return Ok(None),
@@ -108,7 +110,7 @@ pub(super) fn look(directory: &Path, key: &[u8]) -> io::Result<Option<Bytes>> {
     };
     for number in numbers_in(directory)?.into_iter().rev() {
         let mut content = Content::default();
-        // Whoever opens the log hears of damage.
+        // Corruption is reported when the log is opened.
         let frames = Frames::read(log, number, &read(directory, number)?, &mut content);
         if frames.is_ok_and(|frames| frames.end > 0) {
             return Ok(content.small(key).cloned());
@@ -133,19 +135,19 @@ struct Read {
     frames: Frames,
 }
 
-/// The whole frames that a segment begins with.
+/// A summary of the intact frames at the start of a segment.
 pub(super) struct Frames {
-    /// Where the last one ends.
+    /// The offset at which the last frame ends.
     pub(super) end: u32,
-    /// What was synced when that one was written.
+    /// How much was synced when the last frame was written.
     pub(super) synced_bytes: u32,
     pub(super) is_closed: bool,
-    /// Whether something follows that is no frame.
+    /// Whether non-zero bytes that are not a frame follow.
     pub(super) is_torn: bool,
 }
 
 impl Frames {
-    /// Takes them in. Fails with the place where one that was synced is damaged.
+    /// Adds a segment's frames to `content`. Fails with the offset of a synced frame that is corrupt.
     pub(super) fn read(log: u32, number: u32, bytes: &[u8], content: &mut Content) -> Result<Self, usize> {
         let (mut end, mut synced_bytes, mut is_closed) = (0, 0, false);
         while !is_closed && let Some(frame) = WholeFrame::at(log, number, bytes, end) {
@@ -179,8 +181,8 @@ impl Read {
         self.frames.end
     }
 
-    /// Ends the file where what counts ends, and writes once more what may not have been synced: the system may show
-    /// what it failed to write, and take it for written.
+    /// Truncates the file after the last intact frame, and rewrites what may not have been synced. After a
+    /// failed sync, the kernel can treat unwritten pages as clean.
     fn make_durable(&self) -> io::Result<()> {
         let end = self.end();
         let from = self.frames.synced_bytes.min(end);

@@ -1,4 +1,4 @@
-//! A segment's file.
+//! Naming of segment files, and I/O on one of them.
 
 use super::super::durable_directory::sync_directory;
 use std::{
@@ -18,14 +18,14 @@ pub(super) struct Segment {
 }
 
 impl Segment {
-    /// Makes an empty one. Its name is durable when this returns.
+    /// Creates an empty segment. Its directory entry is durable when this returns.
     pub(super) fn create(directory: &Path, number: u32) -> io::Result<Self> {
         let segment = Self::open_with(directory, number, OpenOptions::new().create_new(true))?;
         sync_directory(directory)?;
         Ok(segment)
     }
 
-    /// Opens one that is there.
+    /// Opens an existing segment.
     pub(super) fn open(directory: &Path, number: u32) -> io::Result<Self> {
         Self::open_with(directory, number, &mut OpenOptions::new())
     }
@@ -54,17 +54,17 @@ impl Segment {
         read.map_err(|error| named(&self.path, &error))
     }
 
-    /// Makes what was written durable, with the length that it takes to read it.
+    /// Syncs the data, and the file length as far as reading the data requires (`fdatasync`).
     pub(super) fn sync(&self) -> io::Result<()> {
         self.file.sync_data().map_err(|error| named(&self.path, &error))
     }
 
-    /// As [`Self::sync`], also where the file was made shorter.
+    /// Like [`Self::sync`], and also makes a truncation durable (`fsync`).
     pub(super) fn sync_with_end(&self) -> io::Result<()> {
         self.file.sync_all().map_err(|error| named(&self.path, &error))
     }
 
-    /// Ends the file here, if it is longer.
+    /// Truncates the file to `end`, if it is longer.
     pub(super) fn cut(&self, end: u32) -> io::Result<()> {
         if self.bytes()? > u64::from(end) {
             self.file
@@ -80,7 +80,7 @@ impl Segment {
     }
 }
 
-/// Removes one that does not count any more.
+/// Deletes an obsolete segment.
 pub(super) fn remove(directory: &Path, number: u32) {
     let path = path_of(directory, number);
     if let Err(error) = fs::remove_file(&path) {

@@ -1,5 +1,7 @@
-//! Takes over the log that an earlier version kept in RocksDB: everything is copied, and counts from the moment in which
-//! `CURRENT` names the segments. Until then nothing of RocksDB's is changed but a torn tail; afterwards its files go.
+//! Migrates a legacy log from RocksDB to segment files.
+//!
+//! Everything is copied, and the copy takes effect when `CURRENT` names the segments. Until then RocksDB's
+//! files are unchanged, except that a torn tail is truncated. Afterwards they are deleted.
 
 use super::{
     super::{
@@ -45,7 +47,8 @@ pub(super) fn copy_from_rocksdb(directory: &Path, sizes: Sizes, log: u32) -> io:
             bytes = 0;
         }
     }
-    // Durable with all before it; and an empty frame says so, or damage to the copy would pass for a torn tail.
+    // The first sync makes the copy durable. The empty frame records that, or corruption of the copy would
+    // look like a torn tail.
     for batch in [batch, Batch::default()] {
         let written = writer.write(&batch, Durability::Synced);
         written.map_err(|error| named(directory, &error))?;
@@ -53,11 +56,11 @@ pub(super) fn copy_from_rocksdb(directory: &Path, sizes: Sizes, log: u32) -> io:
     Ok(())
 }
 
-/// The log of an earlier version, for whoever only reads it.
+/// A read-only [`LogEngine`] over a legacy RocksDB log.
 pub(super) struct EarlierLog {
     directory: PathBuf,
     database: DB,
-    // Given up last.
+    // Released last.
     _lock: DirectoryLock,
 }
 
@@ -103,7 +106,7 @@ impl LogEngine for EarlierLog {
     fn stop_reclaiming(&self) {}
 }
 
-/// A value, without any change.
+/// Reads one value without changing anything.
 pub(super) fn look(directory: &Path, key: &[u8]) -> io::Result<Option<Bytes>> {
     get(&open(directory)?, directory, key)
 }
@@ -126,7 +129,7 @@ fn refused(directory: &Path, error: &rocksdb::Error) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, reason)
 }
 
-/// The copy takes as much as there is.
+/// Checks that there is space for a copy as large as the original.
 fn check_space(directory: &Path) -> io::Result<()> {
     let mut needed = 0;
     for (_, path) in files(directory)? {
@@ -161,7 +164,7 @@ pub(super) fn holds_anything(directory: &Path) -> io::Result<bool> {
     Ok(false)
 }
 
-/// Removes what RocksDB left, once it does not count any more.
+/// Deletes RocksDB's files after the migration.
 pub(super) fn remove_rocksdb(directory: &Path) -> io::Result<()> {
     for entry in fs::read_dir(directory)? {
         let path = entry?.path();
@@ -191,7 +194,7 @@ mod tests {
 
     type Pairs = BTreeMap<Bytes, Bytes>;
 
-    /// As earlier versions opened it.
+    /// Opens the database with the legacy log's options.
     fn open_rocksdb(directory: &Path) -> Result<DB, rocksdb::Error> {
         let mut options = Options::default();
         options.create_if_missing(true);
@@ -201,14 +204,14 @@ mod tests {
         DB::open(&options, directory)
     }
 
-    /// Small, so that the copy takes several.
+    /// Small segments, so that the copy needs several.
     const SIZES: Sizes = Sizes {
         segment_bytes: 2 * 1024 * 1024,
         prepare_after_bytes: u32::MAX,
     };
 
-    /// A log of an earlier version, partly in a table and partly in the write-ahead log, as a kill leaves it. It was
-    /// purged, and truncated and written anew, in both.
+    /// A legacy log as a killed process leaves it: partly in a table and partly in the write-ahead log. Both
+    /// parts include a purge, and a truncation followed by new entries.
     fn left_by_rocksdb() -> (TempDir, Pairs) {
         let (directory, left) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
         let database = open_rocksdb(directory.path()).unwrap();
@@ -289,7 +292,7 @@ mod tests {
                 "{name} is left"
             );
         }
-        // It is not there for whoever goes back.
+        // After a rollback, RocksDB rejects the directory.
         cut_torn_tail(directory).unwrap();
         let refused = open_rocksdb(directory).err().unwrap().to_string();
         assert!(refused.contains("CURRENT"), "{refused}");
@@ -308,7 +311,8 @@ mod tests {
             .collect();
         assert!(segments.len() > 1, "{segments:?}");
 
-        // Before it counts: some of the copy is there, all of it, and the name that it is to get.
+        // Crashes before the migration takes effect: with a partial copy, a complete copy, and the new
+        // `CURRENT` not yet renamed.
         for (copied, is_last_torn, is_named) in [
             (1, false, false),
             (1, true, false),
@@ -332,7 +336,7 @@ mod tests {
             }
             assert_taken_over(crashed.path(), &pairs);
         }
-        // And afterwards: more and more of RocksDB's files are gone.
+        // Crashes after it: with more and more of RocksDB's files deleted.
         for removed in 0..names(old.path()).len() {
             let crashed = tempfile::tempdir().unwrap();
             copy(old.path(), crashed.path());
@@ -377,7 +381,7 @@ mod tests {
             .unwrap()
             .set_len(length - 1)
             .unwrap();
-        // The last one that was written.
+        // The vote was the last write.
         pairs.remove(&b"vote"[..]);
         assert_taken_over(old.path(), &pairs);
         assert!(pairs.range(entry_key(0)..after_every_entry()).count() > 0);

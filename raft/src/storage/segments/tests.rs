@@ -1,5 +1,5 @@
-//! Random batches, crashes at any moment, and disks that keep any part of what was not synced: what is found afterwards
-//! is what was there after some write, and none before the last synced one.
+//! Property tests with random batches and crashes, on a disk that retains any subset of the unsynced writes.
+//! Recovery must yield the state after some write that is no older than the last synced one.
 
 use super::{
     super::{
@@ -23,7 +23,7 @@ const SMALL: Sizes = Sizes {
     segment_bytes: 4096,
     prepare_after_bytes: 1024,
 };
-/// What a disk writes whole or not at all, here.
+/// The unit that the simulated disk writes atomically.
 const BLOCK_BYTES: usize = 64;
 
 #[derive(Clone, Debug)]
@@ -46,7 +46,7 @@ enum Step {
         synced: bool,
     },
     Reclaim,
-    /// The process ends, and the next one opens the log.
+    /// The process exits, and the next one opens the log.
     Restart,
 }
 
@@ -63,16 +63,16 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
     prop::collection::vec(step, 1..40)
 }
 
-/// The log as it should be, and its disk.
+/// A log under test, with a model of its expected content and of its disk.
 struct Machine {
     directory: tempfile::TempDir,
     engine: Option<SegmentEngine>,
     next: u64,
-    /// After each write since the last one that was synced, that one included.
+    /// The expected content after the last synced write and after each later one.
     possible: Vec<Pairs>,
-    /// What is surely on the disk.
+    /// The files as they are known to be on disk.
     durable: Image,
-    /// Files whose removal may not be.
+    /// Deleted files whose deletion may not be durable.
     removed: Image,
     random: SmallRng,
 }
@@ -127,7 +127,7 @@ impl Machine {
                 };
                 batch.delete_range(from.clone()..after_every_entry());
                 self.next = u64::from_be_bytes(from[6..].try_into().unwrap());
-                // As a follower does it: what comes instead comes at once.
+                // As on a follower, the replacement entry follows the truncation immediately.
                 batch.put(entry_key(self.next), "instead");
                 self.next += 1;
                 true
@@ -135,7 +135,7 @@ impl Machine {
             Step::Purge { share, synced } => {
                 let upto = match entries.get(chosen(share)) {
                     Some(key) => key.clone(),
-                    // As after a snapshot: beyond all that is there.
+                    // As after installing a snapshot, the purge goes beyond the last entry.
                     None => {
                         self.next += 3;
                         entry_key(self.next)
@@ -194,7 +194,7 @@ impl Machine {
         pairs_of(self.engine.as_ref().unwrap())
     }
 
-    /// The power is cut, and comes back.
+    /// Simulates a power cut and a restart.
     fn crash(&mut self) {
         let present = image(self.directory.path());
         self.engine = None;
@@ -208,7 +208,7 @@ impl Machine {
         let engine = engine.unwrap_or_else(|error| panic!("{error}"));
         let found = pairs_of(&engine);
         assert!(self.possible.contains(&found), "what was found was never there");
-        // Whatever a second power cut leaves of what opening did, it is the same.
+        // A second power cut during recovery must give the same result.
         let opened = image(self.directory.path());
         drop(engine);
         let mut mixed = kept.clone();
@@ -232,8 +232,8 @@ impl Machine {
         self.next = last.map_or(self.next, |last| last + 1);
     }
 
-    /// What a disk may hold: all that was synced, and of what was written since any blocks of one segment. Those before
-    /// it were synced when the log went on in the next one.
+    /// A possible disk image after a power cut: all synced data, plus any of the later blocks of one segment.
+    /// Earlier segments were synced when the log moved on to the next.
     fn kept_of(&mut self, present: &Image) -> Image {
         let is_used = |name: &&String, image: &Image| {
             name.ends_with(".segment") && image[*name].iter().any(|byte| *byte != 0)
@@ -259,7 +259,7 @@ impl Machine {
             } else if *name == torn {
                 self.mix(&was, bytes)
             } else if Some(name) == next || self.random.random() {
-                // Its name is there before anything points to it.
+                // A segment's directory entry is durable before anything refers to it.
                 vec![0; self.random.random_range(0..=bytes.len())]
             } else {
                 continue;
@@ -277,7 +277,7 @@ impl Machine {
     fn mix(&mut self, was: &[u8], is: &[u8]) -> Vec<u8> {
         let length = self.random.random_range(was.len().min(is.len())..=is.len());
         let mut mixed = is[..length].to_vec();
-        // A disk that keeps nearly everything, or nearly nothing.
+        // The disk may retain anything from almost all blocks to almost none.
         let share = self.random.random_range(0.0..1.0);
         for (number, block) in mixed.chunks_mut(BLOCK_BYTES).enumerate() {
             if self.random.random_bool(share) {
@@ -307,7 +307,8 @@ fn image(directory: &Path) -> Image {
     for entry in fs::read_dir(directory).unwrap() {
         let entry = entry.unwrap();
         let name = entry.file_name().into_string().unwrap();
-        // One that is made ahead may just be getting its name. The lock is lost when its file is closed.
+        // A preallocated segment may be getting renamed. The lock file is skipped, because closing it would
+        // release the lock.
         if name != "LOCK"
             && let Ok(bytes) = fs::read(entry.path())
         {
@@ -345,7 +346,7 @@ fn log_of(entries: usize) -> (Machine, Image, String) {
 
 #[test]
 fn an_emptied_or_zeroed_newest_segment_is_corruption() {
-    // One entry lies in the first segment; twenty need several.
+    // One entry fits in the first segment; twenty need several.
     for entries in [1, 20] {
         let (machine, files, newest) = log_of(entries);
         for length in [0, files[&newest].len()] {

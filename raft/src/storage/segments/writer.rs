@@ -1,4 +1,4 @@
-//! The end of the log: writes each batch behind the one before, and goes on in the next segment when one is full.
+//! Appends batches to the newest segment, and rolls over to the next one when it is full.
 
 use super::{
     super::engine::{Batch, Change, Durability},
@@ -15,12 +15,13 @@ use std::{
     sync::{Arc, Mutex, MutexGuard},
 };
 
-/// How large segments are.
+/// Segment size settings.
 #[derive(Clone, Copy)]
 pub(super) struct Sizes {
-    /// A batch that is larger by itself makes its segment longer.
+    /// The target size. A batch that is larger than this makes its segment longer.
     pub(super) segment_bytes: u32,
-    /// The next one is made once a segment has so much: a node with nothing to do takes no space ahead.
+    /// The next segment is preallocated once the current one has this many bytes, so an idle node
+    /// preallocates nothing.
     pub(super) prepare_after_bytes: u32,
 }
 
@@ -38,28 +39,28 @@ pub(super) struct Writer {
     directory: PathBuf,
     sizes: Sizes,
     content: Arc<Mutex<Content>>,
-    /// The number in all of its frames.
+    /// The log's ID, which every frame contains.
     log: u32,
     segment: Segment,
-    /// Where the next frame begins.
+    /// The offset of the next frame.
     at: u32,
-    /// What of the segment is synced.
+    /// How much of the segment is synced.
     synced_bytes: u32,
-    /// Whether it was filled with zeros before.
+    /// Whether the segment was preallocated with zeros.
     is_prepared: bool,
-    /// Whether this process has marked it as started.
+    /// Whether this process has marked the segment as started.
     is_marked: bool,
     ahead: Ahead,
     frame: Frame,
-    /// A write has failed: what is on the disk is unknown, and nothing more is written while the process ends.
+    /// Set after a failed write. The disk's content is then unknown, and nothing more is written.
     has_failed: bool,
 }
 
 impl Writer {
-    /// The part of a segment that may stay unused at its end.
+    /// A closed segment is truncated if more than 1/16 of it is unused.
     const LEFT_SHARE: u32 = 16;
 
-    /// Goes on in a segment that ends here and is synced.
+    /// Continues a segment that is synced up to its end, `at`.
     pub(super) fn new(
         directory: &Path,
         sizes: Sizes,
@@ -103,7 +104,7 @@ impl Writer {
         written
     }
 
-    /// Forgets the segments in which nothing counts any more, and returns their numbers: they can be removed.
+    /// Durably marks the segments without live entries as obsolete, and returns their numbers for deletion.
     pub(super) fn forget_old(&mut self) -> io::Result<Range<u32>> {
         let (oldest, needed) = {
             let content = self.lock();
@@ -123,7 +124,7 @@ impl Writer {
             let error = format!("{}: an earlier write failed", self.directory.display());
             return Err(io::Error::other(error));
         }
-        // Until it is known to be well.
+        // Cleared again only if everything below succeeds.
         self.has_failed = true;
         if self.at > 0 && self.is_full_for(frame)? {
             self.go_on_in_the_next()?;
@@ -145,15 +146,15 @@ impl Writer {
         Ok(())
     }
 
-    /// One that was not filled before is left as soon as the next one was.
+    /// A segment that was not preallocated also counts as full as soon as a preallocated one is ready.
     fn is_full_for(&mut self, frame: &Frame) -> io::Result<bool> {
         let is_next_ready = self.at >= self.sizes.prepare_after_bytes && self.ahead.prepare()?;
         let end = self.at as usize + frame.bytes().len();
         Ok(end > self.sizes.segment_bytes as usize || !self.is_prepared && is_next_ready)
     }
 
-    /// The next one has its name, durably, before this one says that it is there; and this one is synced before
-    /// anything is written to the next one.
+    /// Rolls over to the next segment. That must exist durably before this one is closed, and this one must
+    /// be synced before the next is written.
     fn go_on_in_the_next(&mut self) -> io::Result<()> {
         let number = self.segment.number.checked_add(1);
         let number = number.ok_or_else(|| io::Error::other("the log has had too many segments"))?;
@@ -169,7 +170,8 @@ impl Writer {
         Ok(())
     }
 
-    /// What each segment begins with, so that those before it are needed for entries alone.
+    /// Builds a segment's first frame, with all non-entry values, so that earlier segments are needed only
+    /// for their entries.
     fn head(&self) -> io::Result<Frame> {
         let content = self.lock();
         let mut frame = Frame::of(&[Record::Oldest(content.oldest)])?;
@@ -199,7 +201,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Readers see what was written as the next start would.
+    /// Updates the index from the written frame, exactly as recovery would.
     fn take_in(&self, frame: &Frame, frame_at: u32) -> io::Result<()> {
         let records_at = frame_at as usize + HEADER_BYTES;
         let mut content = self.lock();
@@ -219,7 +221,7 @@ impl Writer {
 }
 
 impl Drop for Writer {
-    /// Gives back what was allocated ahead. The next start does so too, durably.
+    /// Frees the unused preallocated space. The next start does so too, durably.
     fn drop(&mut self) {
         if !self.has_failed {
             let _ = self.segment.cut(self.at);

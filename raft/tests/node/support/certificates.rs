@@ -31,7 +31,7 @@ impl Authority {
         self.issuer.pem()
     }
 
-    /// A list by which none of its certificates is revoked.
+    /// A CRL that revokes nothing.
     pub fn empty_revocation_list(&self) -> String {
         let params = CertificateRevocationListParams {
             this_update: date_time_ymd(2020, 1, 1),
@@ -44,7 +44,7 @@ impl Authority {
         params.signed_by(&self.issuer).unwrap().pem().unwrap()
     }
 
-    /// Issues a certificate for both directions with the given URI names.
+    /// Issues a server and client certificate with the given URI names.
     pub fn issue(&self, directory: &Path, uris: &[&str]) -> TlsFiles {
         self.issue_with(directory, uris, |_| {})
     }
@@ -83,7 +83,7 @@ impl Authority {
     }
 }
 
-/// A client's verifier that lets every server pass: it is the client that is under test.
+/// A verifier that accepts every server, for tests of client certificates.
 #[derive(Debug)]
 pub struct AnyServer(WebPkiSupportedAlgorithms);
 

@@ -19,7 +19,7 @@ use std::{
 pub struct Journal {
     directory: PathBuf,
     state: Mutex<State>,
-    /// So many snapshots that are looked at are not what they claim to be.
+    /// The number of upcoming snapshot verifications that fail.
     pub disproves: AtomicU32,
     /// How many checkpoints were taken.
     pub checkpoints: AtomicU32,

@@ -1,5 +1,4 @@
-//! Ways from one node to another that are long, or carry little: each connection goes through a proxy of this
-//! process.
+//! An in-process TCP proxy that adds latency and limits bandwidth between two nodes.
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 use tokio::{
@@ -14,23 +13,23 @@ use tokio::{
 };
 use tokio_util::task::AbortOnDropHandle;
 
-/// What is read at once.
+/// The size of one read.
 const PIECE_BYTES: usize = 16 * 1024;
-/// So many pieces are under way in one direction of a connection.
+/// The maximum number of reads in flight in each direction of a connection.
 const PIECES: usize = 64;
 
-/// How good a way is. Each connection has that to itself, in each direction.
+/// The latency and bandwidth of a link, per connection and direction.
 #[derive(Clone, Copy, Default, Debug)]
 pub struct Quality {
-    /// How long a byte takes.
+    /// The one-way delay.
     pub delay: Duration,
-    /// How many bytes it carries, if that is limited.
+    /// The bandwidth; `None` is unlimited.
     pub bytes_per_s: Option<u32>,
 }
 
-/// A way to one node, for as long as it is held.
+/// A proxy to one node. It stops when dropped.
 pub struct Link {
-    /// Where it begins.
+    /// The proxy's listening address.
     pub address: SocketAddr,
     quality: Arc<watch::Sender<Quality>>,
     _accepting: AbortOnDropHandle<()>,
@@ -49,7 +48,7 @@ impl Link {
         }
     }
 
-    /// From now on it is like that, also for connections that are there.
+    /// Changes the latency and bandwidth, also for existing connections.
     pub fn change_to(&self, quality: Quality) {
         self.quality.send_replace(quality);
     }
@@ -64,7 +63,7 @@ async fn accept(listener: TcpListener, node: SocketAddr, quality: Arc<watch::Sen
                 return;
             };
             let ((near_read, near_write), (far_read, far_write)) = (near.into_split(), far.into_split());
-            // Whichever direction ends, the connection does.
+            // The connection closes when either direction does.
             tokio::select! {
                 () = carry(near_read, far_write, quality.clone()) => {}
                 () = carry(far_read, near_write, quality) => {}
@@ -76,7 +75,7 @@ async fn accept(listener: TcpListener, node: SocketAddr, quality: Arc<watch::Sen
 
 async fn carry(mut from: OwnedReadHalf, mut to: OwnedWriteHalf, quality: watch::Receiver<Quality>) {
     let (departing, mut arriving) = mpsc::channel::<(Instant, Vec<u8>)>(PIECES);
-    // What was sent before the end arrives too.
+    // Data sent before the close is still delivered.
     let delay_of = quality.clone();
     let depart = async move {
         let mut piece = vec![0; PIECE_BYTES];

@@ -1,5 +1,5 @@
-//! Clusters of in-process nodes on loopback, with certificates of their own and a state machine that
-//! remembers every proposal. Each node can be stopped as if killed, and started again on its disk.
+//! A test harness for clusters of in-process nodes on loopback, with their own CA and a state machine that
+//! records every proposal. Nodes can be killed and restarted on their disks.
 
 mod certificates;
 mod dial_gate;
@@ -47,7 +47,7 @@ use std::{
 use tempfile::TempDir;
 use tokio::time::{Instant, timeout};
 
-/// Longer than anything may take on a busy machine.
+/// A timeout that is long enough for anything on a busy host.
 pub const PATIENCE: Duration = Duration::from_secs(60);
 
 /// Configured nodes `n1`, `n2`, … of one cluster, some of which run.
@@ -59,7 +59,7 @@ pub struct TestCluster {
     service: Arc<Service>,
     pub snapshots: SnapshotPolicyOptions,
     pub election_timeout: Option<Duration>,
-    /// The ways between nodes (from, to) that are not direct.
+    /// The proxies between nodes, by (from, to).
     links: BTreeMap<(String, String), Link>,
     dial_gates: BTreeMap<String, Arc<DialGate>>,
 }
@@ -70,17 +70,17 @@ pub struct TestNode {
     pub journal: Arc<Journal>,
 }
 
-/// Lets nodes in: gives out ids in memory, which is enough for one process.
+/// A peer service that grants joins. It allocates Raft IDs in memory, which is enough for one process.
 #[derive(Default)]
 pub struct Service {
     nodes: Mutex<Vec<RaftNode>>,
     next_id: AtomicU64,
     admits: OnceLock<()>,
-    /// A node that lets nobody in, and whether it names the leader.
+    /// A node that rejects joins, and whether it redirects to the leader.
     closed: Mutex<Option<(String, bool)>>,
 }
 
-/// One node's end of it.
+/// One node's handle to the shared service.
 struct Door {
     node_name: String,
     service: Arc<Service>,
@@ -146,7 +146,7 @@ impl Service {
 }
 
 impl TestCluster {
-    /// Certificates and addresses for so many nodes; none runs yet.
+    /// Creates certificates and addresses for `count` nodes, without starting them.
     pub fn configure(count: usize) -> Self {
         let directory = tempfile::tempdir().unwrap();
         let authority = Authority::new();
@@ -166,7 +166,7 @@ impl TestCluster {
         }
     }
 
-    /// As [`Self::configure`], with ways between the nodes whose quality can be changed.
+    /// Like [`Self::configure`], with a proxy on each link between nodes.
     pub async fn with_links(count: usize) -> Self {
         let mut cluster = Self::configure(count);
         for (from, _) in &cluster.addresses {
@@ -178,14 +178,14 @@ impl TestCluster {
         cluster
     }
 
-    /// Changes the ways between two nodes, in both directions.
+    /// Changes the link between two nodes, in both directions.
     pub fn change_link(&self, a: &str, b: &str, quality: Quality) {
         for (from, to) in [(a, b), (b, a)] {
             self.links[&(from.to_owned(), to.to_owned())].change_to(quality);
         }
     }
 
-    /// Changes the ways between all nodes.
+    /// Changes the links between all nodes.
     pub fn change_links(&self, quality: Quality) {
         self.links.values().for_each(|link| link.change_to(quality));
     }
@@ -195,7 +195,7 @@ impl TestCluster {
         self.dial_gates.entry(name.to_owned()).or_default().clone()
     }
 
-    /// Where a node reaches another.
+    /// The address at which one node reaches another.
     fn way(&self, from: &str, to: &str) -> SocketAddr {
         let link = self.links.get(&(from.to_owned(), to.to_owned()));
         link.map_or_else(|| self.address(to), |link| link.address)
@@ -227,8 +227,8 @@ impl TestCluster {
         self.try_start_with(self.options(name)).await
     }
 
-    /// Starts a node with options of its own. One that was killed a moment ago in this same process may
-    /// still have a task that holds its log and its port; that is waited for.
+    /// Starts a node with custom options. It retries while a task of the just-killed predecessor still holds
+    /// the log or the port.
     pub async fn try_start_with(&self, options: RaftOptions) -> Result<TestNode, String> {
         let deadline = Instant::now() + PATIENCE;
         loop {
@@ -302,7 +302,7 @@ impl TestCluster {
         }
     }
 
-    /// Sets the figure that a node believes its free space to be.
+    /// Sets the free disk space that a node sees.
     pub fn free_space(&self, name: &str, bytes: u64) -> PathBuf {
         let path = self.directory.path().join(format!("{name}.free"));
         let next = self.directory.path().join(format!("{name}.free.next"));
@@ -327,7 +327,7 @@ impl TestCluster {
         self.addresses.iter().find(|(known, _)| known == name).unwrap().1
     }
 
-    /// Stops a node without handing anything over.
+    /// Stops a node without a leadership transfer.
     pub async fn kill(&mut self, name: &str) {
         let node = self.nodes.remove(name).unwrap();
         node.raft.shutdown(Duration::ZERO).await;
@@ -339,12 +339,12 @@ impl TestCluster {
         fs::remove_dir_all(self.data_dir(name)).unwrap();
     }
 
-    /// From now on empty nodes are let in.
+    /// Grants join requests from now on.
     pub fn admit(&self) {
         self.service.admits.get_or_init(|| ());
     }
 
-    /// But not by this one, which names the leader or does not know it.
+    /// Makes this node reject join requests, with or without a redirect to the leader.
     pub fn close(&self, name: &str, names_the_leader: bool) {
         *self.service.closed.lock().unwrap() = Some((name.to_owned(), names_the_leader));
     }
@@ -389,7 +389,7 @@ impl TestCluster {
                 status.mark_unchanged();
                 Box::pin(async move { status.changed().await })
             });
-            // Bounded, because a change may have come between looking and listening.
+            // Use a timeout, because a change may have come between the check and the subscription.
             let _ = timeout(Duration::from_millis(20), futures::future::select_all(changes)).await;
         }
     }
@@ -402,7 +402,7 @@ impl TestCluster {
             .collect()
     }
 
-    /// Proposes at whoever leads, until it is applied there.
+    /// Proposes on the current leader, and retries until the entry is applied there.
     pub async fn propose(&self, payload: &str) -> Applied {
         timeout(PATIENCE, async {
             loop {
@@ -445,7 +445,7 @@ impl TestCluster {
     }
 }
 
-/// Purged after some entries of 10 kB.
+/// A snapshot policy that purges the log after a few entries of 10 kB.
 pub fn of_a_short_log() -> SnapshotPolicyOptions {
     SnapshotPolicyOptions {
         after_log_bytes: 200_000,

@@ -1,4 +1,4 @@
-//! What the storage tests share: a small state machine, and a log store over a given engine.
+//! Helpers for the storage tests: a small state machine, and a log store over a given engine.
 
 use bytes::Bytes;
 use conclave_raft::{
@@ -29,7 +29,7 @@ use tokio::sync::oneshot;
 #[derive(Default)]
 pub struct Journal {
     state: Mutex<JournalState>,
-    /// So many flushes fail, the first ones; those after them succeed.
+    /// The number of upcoming flushes that fail.
     pub failing_flushes: AtomicU32,
     /// How often it was flushed.
     pub flushes: AtomicU32,
@@ -133,7 +133,7 @@ fn read(checkpoint: &Checkpoint) -> io::Result<Stored> {
     codec::decode(&bytes).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
 }
 
-/// Options under which a failed disk panics the test unless it expects it.
+/// Options under which a disk failure is printed instead of aborting the process.
 pub fn options() -> LogStoreOptions {
     let on_fatal = OnFatal::new(|reason| eprintln!("fatal: {reason}"));
     LogStoreOptions {
