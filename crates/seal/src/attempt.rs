@@ -1,21 +1,21 @@
-//! What an attempt to unseal came to, and what it leaves of keys that are held.
+//! Evaluates an unseal attempt: whether the node keeps the keys that it already has, and whether to retry.
 
 use super::{held::Held, reason::SealedReason};
 
-/// What an attempt to unseal came to.
+/// What the unseal loop has to do after an attempt.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Standing {
-    /// Nothing is to be done until something changes.
+    /// Nothing, until something changes.
     Settled,
-    /// There is no keyring yet; no majority answered to make one.
+    /// Retry: there is no keyring yet, and no quorum was available to create one.
     AwaitsKeyring,
-    /// This node holds the keys, and the stored keyring is gone.
+    /// Restore the keyring: this node has the keys, but the stored keyring is lost.
     HoldsLost,
-    /// An error that may pass by itself was in the way.
+    /// Retry with backoff: the error may be transient.
     Hindered,
 }
 
-/// What an attempt to unseal leaves.
+/// The node's keys and status after an unseal attempt.
 pub struct Attempted {
     pub keys: Result<Held, SealedReason>,
     pub warning: Option<String>,
@@ -23,7 +23,7 @@ pub struct Attempted {
 }
 
 impl Attempted {
-    /// `held`: the keys that the node had before.
+    /// `held` is the keys that the node had before the attempt.
     pub fn of(outcome: Result<Held, Failure>, held: Option<Held>) -> Self {
         let (failure, held) = match (outcome, held) {
             (Ok(opened), _) => {
@@ -64,15 +64,15 @@ impl Attempted {
     }
 }
 
-/// Why an attempt failed, and what that says of keys that are held.
+/// Why an unseal attempt failed, classified by what that means for the keys in memory.
 pub enum Failure {
-    /// They may no longer be all there are.
+    /// The keys in memory may be incomplete, so the node must seal.
     Sealed(SealedReason),
-    /// They are all there are; this node only cannot open them again.
+    /// The keys in memory are complete, but this node could not decrypt the keyring again after a restart.
     HoldsAllKeys(SealedReason),
-    /// No usable keyring is stored, or one that is older: what is held has to be put back.
+    /// The stored keyring is missing, unusable or older, and must be restored from the keys in memory.
     Lost(SealedReason),
-    /// Nothing: what is stored could not be read.
+    /// The state could not be read, which says nothing about the keys in memory.
     Unread(SealedReason),
 }
 
@@ -122,7 +122,7 @@ mod tests {
             (Failure::from(unreadable()), true, Standing::Hindered),
             (Failure::HoldsAllKeys(no_file()), true, Standing::Hindered),
             (Failure::HoldsAllKeys(another()), true, Standing::Settled),
-            // There are keys that it does not hold: it serves nothing until it has read them.
+            // The node lacks some keys, so it must not serve until it has read them.
             (Failure::from(no_file()), false, Standing::Hindered),
             (Failure::from(another()), false, Standing::Settled),
             (

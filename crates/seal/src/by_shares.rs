@@ -1,4 +1,4 @@
-//! What people do to a node with their shares: open it, show that enough of them agree to something, and replace the seal key.
+//! The [`Sealer`]'s operations with a Shamir seal: unseal, root token generation and rekey.
 
 use super::{
     error::SealError,
@@ -13,21 +13,22 @@ use super::{
 use std::{net::IpAddr, sync::Arc};
 use tokio::time::Instant;
 
-/// How a node stands that shares open.
+/// The state of a node with a Shamir seal.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum SharedSeal {
-    /// Nobody initialised the cluster yet.
+    /// The cluster has not been initialized.
     NotInitialised,
-    /// No keyring can be read here. The seal's status says why: most often this node waits for the others.
+    /// No keyring can be read on this node, usually because it is waiting for the others. The seal status has
+    /// the reason.
     Unknown,
-    /// It is sealed, and so many shares came in.
+    /// Sealed, with the unseal progress.
     Sealed(Gathering),
-    /// It has its keys.
+    /// Unsealed.
     Open(Sharing),
 }
 
 impl Sealer {
-    /// How it stands with the shares; `None`: a key file opens this node.
+    /// Returns the state of the Shamir seal, or `None` if this node uses a key file.
     pub fn shared_seal(&self) -> Option<SharedSeal> {
         if !self.source.is_held_by_people() {
             return None;
@@ -45,13 +46,13 @@ impl Sealer {
         })
     }
 
-    /// Takes a share to open this node. Where it is open the share is not looked at.
+    /// Submits an unseal key. It is ignored if the node is already unsealed.
     pub async fn enter_share(&self, share: Share, from: IpAddr) -> Result<SharedSeal, ShareError> {
         let standing = || self.shared_seal().ok_or(ShareError::NotShared);
         if matches!(standing()?, SharedSeal::Open(_)) {
             return standing();
         }
-        // Else shares of a key that was replaced might open what this node had before it was away.
+        // Catch up first, or shares of a replaced seal key could unseal this node's stale state.
         self.catch_up().await;
         let mut lock = self.stored_lock()?;
         let (mut dealt, mut unheard) = self.in_hands(&lock);
@@ -74,7 +75,8 @@ impl Sealer {
         })?;
         self.open_with(&lock).await;
         if matches!(self.keyring(), Err(SealedReason::WrongSealKey { .. })) {
-            // Replaced since the lock was read. Where nobody has the new shares, these open it all the same.
+            // The seal key was replaced after the lock was read. If the new shares were never delivered, the
+            // old ones still unseal the node.
             let lock = self.stored_lock()?;
             let (former, unheard) = self.in_hands(&lock);
             let unheard = unheard.filter(|_| former == dealt);
@@ -88,8 +90,8 @@ impl Sealer {
         standing()
     }
 
-    /// The key whose shares people have who are to open what is stored: the one that wraps it or, where nobody has heard its
-    /// shares yet, the one before. Then this node knows the other one.
+    /// Returns the key whose shares the operators have. Normally that is the key of `lock`. If its shares
+    /// were never delivered, it is the previous key, and the new key is returned too.
     fn in_hands(&self, lock: &ShareLock) -> (DealtKey, Option<Arc<NewKey>>) {
         match self.in_hand.unheard(lock.dealt()) {
             Some((former, new)) => (former, Some(new)),
@@ -97,11 +99,11 @@ impl Sealer {
         }
     }
 
-    /// How shares open what is stored here.
+    /// Reads the Shamir lock of the locally stored keyring.
     fn stored_lock(&self) -> Result<ShareLock, ShareError> {
         match self.read_place()?.found {
             Found::Keyring(stored) => Ok(lock_of(&stored)?),
-            // Or what is stored did not come here yet.
+            // The keyring may also just not have been replicated here yet.
             Found::Nothing => {
                 let reason = self.keyring().err();
                 Err(reason.unwrap_or(SealedReason::NotInitialised).into())
@@ -110,23 +112,24 @@ impl Sealer {
         }
     }
 
-    /// Forgets the shares that came from this address to open the node.
+    /// Discards the unseal keys that were submitted from this address.
     pub fn forget_shares(&self, from: IpAddr) {
         self.in_hand.forget_from(from);
     }
 
-    /// Begins to gather shares that show that enough of their holders agree to this.
+    /// Starts a root token generation, which a threshold of share holders must approve.
     pub async fn begin_proof(&self, to: NewRootToken, deadline: Instant) -> Result<Gathering, ShareError> {
         let present = self.present_key(deadline).await?;
         self.in_hand.begin_proof(present, to)
     }
 
-    /// How far that is, if it was begun.
+    /// Returns the progress of the root token generation, if one was started.
     pub fn proof(&self) -> Option<(Gathering, NewRootToken)> {
         self.in_hand.proof()
     }
 
-    /// Takes a share for it, and says for what enough came in. That counts once. `None`: more are needed.
+    /// Submits a share for the root token generation. Returns the request exactly once, when the threshold is
+    /// reached, and `None` before that.
     pub async fn prove_with(
         &self,
         nonce: &str,
@@ -137,7 +140,7 @@ impl Sealer {
         let Some((proven, to)) = self.in_hand.prove_with(nonce, share, from)? else {
             return Ok(None);
         };
-        // Whoever held a share of a replaced key has no say any more.
+        // Shares of a seal key that has since been replaced authorize nothing.
         if self.present_key(deadline).await?.id() != proven {
             self.in_hand.end_proof();
             return Err(ShareError::KeyReplaced);
@@ -145,12 +148,12 @@ impl Sealer {
         Ok(Some(to))
     }
 
-    /// Ends it.
+    /// Ends or cancels the root token generation.
     pub fn end_proof(&self) {
         self.in_hand.end_proof();
     }
 
-    /// Begins to replace the seal key.
+    /// Starts a rekey.
     pub async fn begin_rekey(&self, new: NewRekey, deadline: Instant) -> Result<Rekeying, ShareError> {
         let present = self.present_key(deadline).await?;
         let mut rekey = self.in_hand.rekey();
@@ -160,14 +163,14 @@ impl Sealer {
         Ok(rekey.insert(Rekey::new(new, present)).standing())
     }
 
-    /// How far that is, if it was begun and is not over.
+    /// Returns the progress of the rekey, if one is in progress.
     pub fn rekeying(&self) -> Option<Rekeying> {
         let rekey = self.in_hand.rekey();
         let rekey = rekey.as_ref().filter(|rekey| !rekey.is_over());
         rekey.map(Rekey::standing)
     }
 
-    /// Takes a share of the present key to replace it. With the last that is needed it answers the new shares.
+    /// Submits a share of the current key for a rekey. Returns the new shares when the threshold is reached.
     pub async fn rekey_with(
         &self,
         nonce: &str,
@@ -177,7 +180,7 @@ impl Sealer {
     ) -> Result<Rekeyed, ShareError> {
         let (new, replaces) = {
             let mut rekey = self.in_hand.rekey();
-            // Of one that is over only those hear who were there.
+            // A completed rekey is visible only to callers who know its nonce.
             let is_meant = |rekey: &&mut Rekey| !rekey.is_over() || rekey.nonce() == nonce;
             let rekey = rekey.as_mut().filter(is_meant).ok_or(ShareError::NotBegun)?;
             match rekey.enter(nonce, share, from)? {
@@ -192,7 +195,8 @@ impl Sealer {
         Ok(new.given_out())
     }
 
-    /// Takes a share of the new key, which counts once enough of them came back.
+    /// Submits a share of the new key for verification. The new key takes effect when the threshold is
+    /// reached.
     pub async fn verify_rekey(
         &self,
         nonce: &str,
@@ -222,7 +226,7 @@ impl Sealer {
         Ok(Verified::InForce)
     }
 
-    /// Has the new shares come back from the first on, under another nonce.
+    /// Restarts the verification with a new nonce.
     pub fn restart_verification(&self) -> Result<Gathering, ShareError> {
         let mut rekey = self.in_hand.rekey();
         let verifying = rekey.as_mut().ok_or(ShareError::NotBegun)?.verifying()?;
@@ -230,11 +234,11 @@ impl Sealer {
         Ok(verifying.gathering())
     }
 
-    /// Leaves the seal key as it is.
+    /// Cancels the rekey. Fails if the new key may already have been stored.
     pub async fn cancel_rekey(&self, deadline: Instant) -> Result<(), ShareError> {
         let present = self.present_key(deadline).await?;
         let mut rekey = self.in_hand.rekey();
-        // Where another node replaced the key meanwhile the new one never will be in force.
+        // If another node has installed a third key, this rekey can never take effect.
         let may_count = |rekey: &Rekey| {
             let new = rekey.uncertain();
             new.is_some_and(|new| [new, rekey.replaces()].contains(&present.id()))
@@ -246,7 +250,7 @@ impl Sealer {
         Ok(())
     }
 
-    /// What was begun can never be done where another node replaced the key.
+    /// Ends the rekey if another node replaced the seal key first, because it can then never succeed.
     fn check_replaced(&self, nonce: &str, stored: Result<(), SealError>) -> Result<(), ShareError> {
         stored.map_err(|error| match error {
             SealError::KeyReplaced => {
@@ -257,7 +261,7 @@ impl Sealer {
         })
     }
 
-    /// The key whose shares open the cluster now, on a node that is open.
+    /// Returns the cluster's current Shamir seal key, after a read barrier. The node must be unsealed.
     async fn present_key(&self, deadline: Instant) -> Result<DealtKey, ShareError> {
         if !self.source.is_held_by_people() {
             return Err(ShareError::NotShared);
@@ -269,7 +273,7 @@ impl Sealer {
             .map_err(SealError::from)?;
         match self.read_place()?.found {
             Found::Keyring(stored) if stored.is_proven_to(&keyring) => Ok(lock_of(&stored)?.dealt().clone()),
-            // It is put back in a moment.
+            // The keyring is lost, and the unseal loop is about to restore it.
             _ => Err(SealError::Contended.into()),
         }
     }

@@ -1,12 +1,12 @@
-//! XChaCha20-Poly1305, and what each ciphertext is bound to.
+//! Authenticated encryption of stored data with XChaCha20-Poly1305: nonces and associated data.
 //!
-//! A nonce is a keyed hash over fresh randomness, the binding and the plaintext. So it is as good as random, and two
-//! copies of a virtual machine that go on from one snapshot, and may draw the same randomness, do not seal two different
-//! plaintexts under one nonce.
+//! A nonce is an HMAC over fresh randomness, the associated data and the plaintext. It is as good as random,
+//! and two clones of a virtual machine that draw the same randomness still never use one nonce for different
+//! plaintexts.
 //!
-//! The associated data ties a ciphertext to one keyring, secret, value id, kind and key term, so that
-//! none can stand in another's place; where a stored value decides rights, and for the keyring, also
-//! to the revision that its write results in, so that an old one cannot be put back.
+//! The associated data binds a ciphertext to its keyring, secret, value ID, kind and key term, so ciphertexts
+//! cannot be swapped. Authorization records and the keyring are also bound to the revision that their write
+//! creates, so an old one cannot be replayed.
 
 use super::{
     key::Key,
@@ -16,7 +16,7 @@ use conclave_cluster::model::{Sealed, SecretId, Token, ValueId};
 use conclave_types::random::random_bytes;
 use zeroize::Zeroizing;
 
-/// What a ciphertext is. Numbers are part of the format: never reorder, only append.
+/// The kind of data in a ciphertext. The numbers are part of the format: never reorder, only append.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[repr(u8)]
 pub enum Kind {
@@ -30,47 +30,46 @@ pub enum Kind {
     Metadata = 3,
     /// A version's metadata.
     VersionMetadata = 4,
-    /// The sealed part of an audit record.
+    /// The encrypted part of an audit entry.
     AuditRecord = 5,
-    /// The key with which one node signs checkpoints of the audit.
+    /// A node's key for signing audit checkpoints.
     SigningKey = 6,
 }
 
-/// What a ciphertext is bound to, beside its value id and key term, which lie beside it.
+/// The context that a ciphertext is bound to, in addition to the value ID and key term stored with it.
 pub trait Bound {
-    /// All of it. Every field has a fixed length, so that no two that differ have the same encoding.
+    /// Encodes the associated data. Every field has a fixed length, so the encoding is unambiguous.
     fn associated_data(&self, keyring: &KeyringId, value_id: &ValueId, key_term: u32) -> Vec<u8>;
 }
 
-/// What a part of a secret is bound to, or what belongs to none.
+/// The context of a ciphertext that is not a lease's content.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Binding {
-    /// The secret that it belongs to; zeroes for what belongs to none.
+    /// The secret that the data belongs to; all zeroes if there is none.
     pub secret: SecretId,
-    /// What it is.
     pub kind: Kind,
-    /// In stores that decide rights, and for the keyring: the secret's sealed revision once written.
+    /// For authorization records and the keyring: the secret's `sealed_revision` after the write.
     pub sealed_revision: Option<u64>,
 }
 
-/// What a lease's content is bound to.
+/// The context of a lease's encrypted content.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct LeaseBinding {
-    /// Its id.
+    /// The lease's ID.
     pub lease: [u8; 16],
-    /// The store that it belongs to.
+    /// The store that the lease belongs to.
     pub store: Token,
 }
 
 /// A keyring's random id.
 pub type KeyringId = [u8; 16];
 
-/// Seals under a fresh nonce and value id.
+/// Encrypts with a fresh nonce and value ID.
 pub fn seal(keyring: &KeyringId, key_term: u32, key: &Key, binding: &impl Bound, plaintext: &[u8]) -> Sealed {
     seal_with(random_bytes(), keyring, key_term, key, binding, plaintext)
 }
 
-/// The same of what is made of a fresh salt.
+/// Like [`seal`], for a plaintext that `make` builds from a fresh salt.
 pub fn seal_salted(
     keyring: &KeyringId,
     key_term: u32,
@@ -84,8 +83,8 @@ pub fn seal_salted(
     seal_with(drawn, keyring, key_term, key, binding, &make(salt))
 }
 
-/// What a ciphertext takes of randomness: 16 bytes for its id, the others for its nonce. All of it is one question to the
-/// system, for each takes as long as the encryption of a short value.
+/// Random bytes per ciphertext: 16 for the value ID and the rest for the nonce. They are drawn in one system
+/// call, because a call takes as long as encrypting a short value.
 const DRAWN_BYTES: usize = 48;
 
 fn seal_with(
@@ -110,7 +109,7 @@ fn seal_with(
     }
 }
 
-/// Opens what [`seal`] made with the same key and binding.
+/// Decrypts the output of [`seal`], given the same key and binding.
 pub fn open(
     keyring: &KeyringId,
     key: &Key,
@@ -121,7 +120,7 @@ pub fn open(
     xchacha::decrypt(key, &sealed.nonce, &associated, &sealed.ciphertext)
 }
 
-/// A nonce for sealing `plaintext` under `key`, which no other plaintext or associated data gets.
+/// Derives a nonce that is never used with a different plaintext or associated data under `key`.
 pub(super) fn fresh_nonce(key: &Key, associated: &[u8], plaintext: &[u8]) -> [u8; 24] {
     nonce_of(&random_bytes::<32>(), key, associated, plaintext)
 }
@@ -261,7 +260,7 @@ mod tests {
         assert_ne!(first, nonce(b"boun", b"done"));
         assert_ne!(first, nonce_of(&[8; 32], &key, b"bound", b"one"));
         assert_ne!(first, nonce_of(&drawn, &Key::random(), b"bound", b"one"));
-        // All of it counts: none of its bytes is what was drawn.
+        // The whole nonce is derived; it does not expose the random input.
         assert_ne!(first[..], drawn[..24]);
     }
 

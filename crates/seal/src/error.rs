@@ -9,7 +9,8 @@ pub enum SealError {
     /// The node is sealed.
     #[error("the node is sealed: {0}")]
     Sealed(#[from] SealedReason),
-    /// Keys that leaked are replaced only together with the shares, which may have leaked with them.
+    /// With a Shamir seal, leaked keys can be replaced only together with the shares, which may have leaked
+    /// too.
     #[error(
         "shares open this cluster, and who has the present ones could open the new keys too: replace both at once, by a \
          rekey with `after_leak`"
@@ -18,13 +19,13 @@ pub enum SealError {
     /// Another node replaced the seal key first.
     #[error("another node replaced the seal key meanwhile")]
     KeyReplaced,
-    /// Other nodes changed the keyring meanwhile, too often.
+    /// Every retry conflicted with another node's write of the keyring.
     #[error("the keyring was changed by another node at the same time; try again")]
     Contended,
-    /// No majority answered, or a limit refused.
+    /// No quorum responded, or a limit rejected the proposal.
     #[error("{0}")]
     Propose(#[from] ProposeError),
-    /// The cluster refused, or local damage.
+    /// The state machine rejected the command, or local data is corrupt.
     #[error("{0}")]
     Damaged(String),
 }

@@ -1,5 +1,7 @@
-//! The first keyring of a cluster. Where the nodes have a key file, whichever is first makes it; where people hold the seal
-//! key in shares, one of them asks for it. Either way it is stored on the precondition that there never was one.
+//! Creates a cluster's first keyring.
+//!
+//! With a key file, the nodes race to create it. With a Shamir seal, an operator initializes the cluster.
+//! Either way, it is stored only if no keyring ever existed.
 
 use super::{
     error::SealError,
@@ -20,11 +22,12 @@ use tokio::time::Instant;
 const LOG_TARGET: &str = "conclave::seal::first_keyring";
 
 impl Sealer {
-    /// Proposes the first keyring once a majority confirms that there never was one, and reads what
-    /// was stored, whoever proposed it.
+    /// Proposes the first keyring after a read barrier confirms that none ever existed. Returns what was
+    /// stored, which may be another node's proposal.
     pub(super) async fn make_keyring(&self) -> Result<KeyringPlace, SealedReason> {
         let provider = match self.source.configured() {
-            // Who waits for people makes none. That nobody did is said only once the others confirm it.
+            // A node with a Shamir seal creates no keyring here, but reports "not initialized" only after the
+            // read barrier.
             Err(SealedReason::NotInitialised) => None,
             provider => Some(provider?),
         };
@@ -52,11 +55,13 @@ impl Sealer {
         }
     }
 
-    /// Makes the first keyring, under a seal key that it deals in shares, and stores it with what `also` does by its keys, all
-    /// or nothing. This node stays sealed, as the others do: until enough of the shares open it.
+    /// Initializes a cluster with a Shamir seal: creates the first keyring, stores it atomically with the
+    /// steps from `also`, and returns the shares. All nodes, including this one, stay sealed until they are
+    /// given enough shares.
     ///
-    /// Of several nodes that are asked at once one does it, and the others give out no shares. Where no majority says what
-    /// became of it, nobody has the shares: then the cluster may have keys that nothing opens, and is to be formed anew.
+    /// If several nodes are asked concurrently, only one succeeds and returns shares. If the outcome is
+    /// unknown, no shares are returned. The cluster may then have a keyring that cannot be decrypted, and
+    /// must be bootstrapped again.
     pub async fn initialise(
         &self,
         dealing: &Dealing,
@@ -89,7 +94,7 @@ impl Sealer {
                     refusal: Refusal::Precondition { .. },
                     ..
                 }) => return Err(ShareError::AlreadyInitialised),
-                // What is done with it was made too long ago, on a node that is behind.
+                // The steps from `also` were built from stale state on a lagging node.
                 Ok(Outcome::Refused {
                     refusal: Refusal::Changed,
                     ..
@@ -106,7 +111,7 @@ impl Sealer {
         Err(SealError::Contended.into())
     }
 
-    /// Whether it turns out in time that this very keyring was stored.
+    /// Whether a read barrier confirms in time that this keyring was stored.
     async fn has_stored(&self, keyring: &Keyring) -> bool {
         let barrier = self.cluster.read_barrier(Instant::now() + Self::PATIENCE).await;
         let place = self.read_place();
@@ -117,8 +122,8 @@ impl Sealer {
             })
     }
 
-    /// A keyring that was made and is gone must not be followed by another: neither secrets nor
-    /// audit records that are stored would ever open again.
+    /// Fails if a keyring existed and is gone. A new one could not decrypt the stored secrets and audit
+    /// entries.
     fn check_that_none_was_made(&self) -> Result<(), SealedReason> {
         let read = self.cluster.read("the keyring", |view| {
             Ok((KeyringPlace::read(view)?, view.secrets(None, 1)?.is_empty()))

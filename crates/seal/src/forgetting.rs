@@ -1,5 +1,7 @@
-//! A node that is sealed forgets what it had opened with its keys, and so the keys themselves: whoever keeps opened names,
-//! rights or tokens in memory says so here.
+//! Clears caches of decrypted data when the node is sealed.
+//!
+//! Every component that caches decrypted names, permissions or tokens registers here. Clearing the caches
+//! also drops their references to the keys.
 
 use super::sealer::Sealer;
 use std::{
@@ -10,18 +12,18 @@ use tokio::{task::spawn_blocking, time::timeout};
 
 const LOG_TARGET: &str = "conclave::seal::forgetting";
 
-/// Keeps in memory what it opened.
+/// A cache of decrypted data.
 pub trait KeepsOpened: Send + Sync {
-    /// Keeps it no longer. It may take a while.
+    /// Clears the cache. May block.
     fn forget_opened(&self);
 }
 
-/// Calls that were under way when the node was sealed may leave something behind: it is looked for after so long, again and
-/// again.
+/// The interval at which caches are cleared while the node is sealed, because requests in flight may refill
+/// them.
 const PAUSE: Duration = Duration::from_secs(5);
 
 impl Sealer {
-    /// Has something forget what it opened whenever this node is sealed.
+    /// Registers a cache to be cleared whenever this node is sealed.
     pub fn forget_with(&self, keeper: Weak<dyn KeepsOpened>) {
         let mut keepers = self.keepers.lock().unwrap_or_else(PoisonError::into_inner);
         keepers.push(keeper);
@@ -33,7 +35,7 @@ impl Sealer {
     }
 }
 
-/// Sees to it until the sealer is dropped.
+/// Clears the registered caches while the node is sealed. Runs until the sealer is dropped.
 pub async fn run(sealer: Weak<Sealer>) {
     let Some(mut status) = sealer.upgrade().map(|sealer| sealer.status()) else {
         return;
@@ -49,7 +51,7 @@ pub async fn run(sealer: Weak<Sealer>) {
         if let Err(error) = forgetting.await {
             tracing::error!(target: LOG_TARGET, %error, "what this node had opened may stay in its memory");
         }
-        // Either a change or the time is what it waits for.
+        // A status change and a timeout both continue the loop.
         let _ = timeout(PAUSE, status.changed()).await.is_ok();
     }
 }

@@ -1,5 +1,5 @@
-//! Any bytes in place of a stored keyring's envelope, which is read before anything is opened, and of
-//! what was in it; and of a PGP key, which somebody sends.
+//! Fuzz tests for the keyring's envelope (which is parsed before decryption), its contents, and user-supplied
+//! PGP keys.
 
 use super::{
     PgpKey,

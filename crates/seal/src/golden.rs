@@ -1,8 +1,8 @@
-//! What is stored under fixed keys, byte for byte: whoever changes a key's place in the keyring, a
-//! token's message or what a ciphertext is bound to locks every cluster out of its secrets.
+//! Golden tests for the cryptographic formats. A change to the keyring's layout, an HMAC input or the
+//! associated data would make every existing cluster's secrets unreadable.
 //!
-//! `golden.txt` was made from the description of the format by another implementation of its
-//! algorithms, so it also shows that they are the published ones. It is never written by a test.
+//! `golden.txt` was generated from the format description with an independent implementation, so it also
+//! shows that the algorithms are the standard ones. No test writes it.
 
 use super::{Binding, Keyring, Kind};
 use conclave_cluster::model::{Place, Sealed, SecretId, Token, ValueId};
@@ -14,12 +14,12 @@ use conclave_types::{
 /// The secret that every golden ciphertext belongs to.
 pub(super) const SECRET: SecretId = SecretId([0xaa; 16]);
 
-/// The bytes of one line.
+/// Decodes the named line of `golden.txt`.
 pub(super) fn golden(name: &str) -> Vec<u8> {
     line_of(include_str!("golden.txt"), name)
 }
 
-/// The same of another file.
+/// Decodes the named line of `file`.
 pub(super) fn line_of(file: &str, name: &str) -> Vec<u8> {
     let mut lines = file.lines();
     let digits = lines
@@ -28,7 +28,7 @@ pub(super) fn line_of(file: &str, name: &str) -> Vec<u8> {
     hex::decode(digits).expect("hexadecimal")
 }
 
-/// A golden ciphertext with what lies beside it.
+/// A golden ciphertext with its key term, value ID and nonce.
 pub(super) fn golden_sealed(name: &str, key_term: u32) -> Sealed {
     Sealed {
         key_term,

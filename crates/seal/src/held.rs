@@ -4,16 +4,16 @@ use super::{keyring::Keyring, shares::ShareLock};
 use conclave_cluster::model::Version;
 use std::sync::Arc;
 
-/// The keys that a node holds.
+/// The decrypted keyring, and facts about the stored version that it came from.
 #[derive(Clone)]
 pub(super) struct Held {
     pub(super) keyring: Arc<Keyring>,
-    /// The version of the stored keyring that was opened.
+    /// The version number of the stored keyring.
     pub(super) number: Version,
-    /// The seal key that it was wrapped under.
+    /// The ID of the seal key that wrapped it.
     pub(super) seal_key_id: String,
-    /// State time in milliseconds when its newest data key was made.
+    /// The state time, in milliseconds, at which the newest data key was created.
     pub(super) data_key_made_ms: u64,
-    /// How shares open it, if they do.
+    /// `None` unless the seal is a Shamir seal.
     pub(super) lock: Option<ShareLock>,
 }

@@ -1,14 +1,14 @@
-//! Keeps a node unsealed: follows every write of the keyring, and puts it back when it disappears.
+//! The background loop that keeps a node unsealed: it reloads the keyring after every write, and restores it
+//! if it is lost.
 //!
-//! Somebody with a stolen node certificate can delete the stored keyring or write other bytes over it,
-//! and cannot make one that opens. Nodes that hold the keys go on with them, say so, and store the
-//! keyring again, wrapped under their seal key, on the precondition of what they found. The newest
-//! must win, so whoever read the last that was stored acts at once and others only after a while; a
-//! node that finds an older one than its own stored replaces that as well.
+//! An attacker with a stolen node certificate can delete or overwrite the stored keyring, but cannot forge a
+//! valid one. Unsealed nodes then keep their keys, log a warning, and store the keyring again, on the
+//! precondition that what they found is unchanged. The newest keyring must win, so a node that has the last
+//! stored version acts immediately and the others only after a delay. A node also replaces a stored keyring
+//! that is older than its own.
 //!
-//! Nothing that passes keeps a node sealed: an error of the key file or of reading the state is tried
-//! again by itself. What only another seal key or another keyring can mend waits for those, and a node that shares open, or
-//! that somebody closed, waits for people.
+//! Errors in reading the key file or the state are retried with backoff. Other failures wait for a new seal
+//! key or keyring. A node with a Shamir seal, or one that was sealed manually, waits for an operator.
 
 use super::{
     attempt::{Failure, Standing},
@@ -34,15 +34,15 @@ use tokio::{sync::broadcast, time::Instant};
 
 const LOG_TARGET: &str = "conclave::seal::keep";
 
-/// Between attempts while there is no keyring, and before the first after an error.
+/// The retry interval while there is no keyring, and the first backoff after an error.
 const PAUSE: Duration = Duration::from_millis(200);
-/// Errors are tried again after pauses that double up to this.
+/// The maximum backoff after errors.
 const PAUSE_MAX: Duration = Duration::from_secs(10);
-/// After so long a node puts back what it holds although a newer keyring was stored: nobody has that.
+/// How long a node waits for one with a newer keyring to restore it, before it stores its own.
 const OTHERS_WAIT: Duration = Duration::from_secs(5);
 
-/// Unseals, and follows every later write of the keyring, until the sealer is dropped. A node on
-/// which nobody did would look well and stay sealed after the next rotation.
+/// Unseals the node and follows every later write of the keyring, until the sealer is dropped. It restarts
+/// after a panic: without this loop, a node would look healthy and then stay sealed after the next rotation.
 pub async fn keep_unsealed(sealer: Weak<Sealer>, mut changes: broadcast::Receiver<Change>) {
     while AssertUnwindSafe(follow(&sealer, &mut changes))
         .catch_unwind()
@@ -81,7 +81,7 @@ async fn follow(sealer: &Weak<Sealer>, changes: &mut broadcast::Receiver<Change>
             }
             Standing::Hindered => Some(backoff.pause()),
         };
-        // Other writes do not make readable what is not; that is tried again after a pause.
+        // If the state is unreadable, retry after a pause instead of on every unrelated write.
         let keyring_secret = sealer.read_place().map(|place| place.secret());
         let concerns_the_keyring = |secret| match keyring_secret {
             Ok(stored) => stored.is_none_or(|stored| stored == secret),
@@ -105,7 +105,7 @@ async fn follow(sealer: &Weak<Sealer>, changes: &mut broadcast::Receiver<Change>
     }
 }
 
-/// Stores the keyring that is held once more, unless another node did or should.
+/// Stores this node's keyring again, unless another node has done so or has priority.
 async fn put_back(sealer: &Sealer, lost_since: Instant) -> Result<(), SealError> {
     let held = sealer.held()?;
     let is_due = |last_number| last_number == Some(held.number) || lost_since.elapsed() >= OTHERS_WAIT;
@@ -137,7 +137,7 @@ async fn put_back(sealer: &Sealer, lost_since: Instant) -> Result<(), SealError>
                 )
                 .await?
             }
-            // Put back meanwhile.
+            // Another node has already restored it.
             _ => return Ok(()),
         },
     };
@@ -158,7 +158,8 @@ async fn put_back(sealer: &Sealer, lost_since: Instant) -> Result<(), SealError>
     Ok(())
 }
 
-/// The same as before where possible; under an outdated one others at least hear what is needed.
+/// Chooses the seal key for a restored keyring: the previous one if possible. Even if that key is outdated,
+/// the other nodes then report which key they need.
 fn wrapping_of(sealer: &Sealer, held: &Held) -> Result<Arc<dyn SealProvider>, SealedReason> {
     match &held.lock {
         Some(lock) => Ok(Arc::new(lock.clone().held_with(&held.keyring))),

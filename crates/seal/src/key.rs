@@ -1,4 +1,4 @@
-//! A key of 32 bytes: wiped when dropped, never printed, compared in constant time.
+//! A 32-byte key that is zeroized on drop, cannot be printed, and is compared in constant time.
 
 use conclave_types::random::random_bytes;
 use hmac::{Hmac, Mac};
@@ -7,11 +7,11 @@ use std::hint::black_box;
 use subtle::ConstantTimeEq;
 use zeroize::{Zeroize, ZeroizeOnDrop};
 
-/// Key material. Only the keyring, which is sealed, writes it ([`super::keyring`]).
+/// Key material. Only [`super::keyring`] serializes it, and only to encrypt it.
 #[derive(Clone)]
 pub struct Key {
     bytes: [u8; 32],
-    /// HMAC begun with it, which takes as long as the MAC of a short message.
+    /// The keyed HMAC state, cached because initializing it costs as much as the MAC of a short message.
     mac: Hmac<Sha256>,
 }
 
@@ -21,30 +21,29 @@ impl Key {
         Self::from(random_bytes())
     }
 
-    /// Takes over 32 bytes; `None` for another length.
+    /// Copies a key from a slice. Returns `None` unless it has 32 bytes.
     pub fn from_slice(bytes: &[u8]) -> Option<Self> {
         <[u8; 32]>::try_from(bytes).ok().map(Self::from)
     }
 
-    /// The bytes.
     pub fn as_bytes(&self) -> &[u8; 32] {
         &self.bytes
     }
 
-    /// HMAC-SHA-256 over the concatenation of `parts`; whoever calls makes that unambiguous.
+    /// HMAC-SHA-256 over the concatenation of `parts`. The caller must make the concatenation unambiguous.
     pub fn mac(&self, parts: &[&[u8]]) -> [u8; 32] {
         let mut mac = self.begin_mac();
         parts.iter().for_each(|part| mac.update(part));
         mac.finalize().into_bytes().into()
     }
 
-    /// The same for parts that come one after the other.
+    /// Starts an incremental HMAC-SHA-256.
     pub(super) fn begin_mac(&self) -> Hmac<Sha256> {
         self.mac.clone()
     }
 }
 
-/// HMAC-SHA-256 with a key that is needed once, and is as secret as the message.
+/// HMAC-SHA-256 with a one-time key that is as secret as the message.
 pub fn mac_once(key: &[u8; 32], message: &[u8]) -> [u8; 32] {
     begun_with(key)
         .chain_update(message)
@@ -60,7 +59,7 @@ fn begun_with(key: &[u8; 32]) -> Hmac<Sha256> {
 impl Zeroize for Key {
     fn zeroize(&mut self) {
         self.bytes.zeroize();
-        // What was begun with another key lies where this one's did.
+        // Overwrite the HMAC state in place with that of the zero key.
         self.mac = begun_with(&self.bytes);
         black_box(&self.mac);
     }

@@ -1,5 +1,7 @@
-//! The seal of a key file: 32 random bytes, mode 0600, refused when others can read them. A group may that root gave
-//! them to, as for every private key: Kubernetes does so for a process that is not root.
+//! A seal key in a file: 32 random bytes with mode 0600.
+//!
+//! The file is rejected if other users can read it. As for all private keys, a root-owned file may be
+//! group-readable, which Kubernetes needs for non-root processes.
 
 use super::{
     key::Key,
@@ -27,22 +29,22 @@ pub struct KeyFile {
 /// Why a key file cannot be used. Every message names the file.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum KeyFileError {
-    /// It cannot be opened, read or written.
+    /// The file cannot be opened, read or written.
     #[error("seal key {}: {reason}", path.display())]
     Unusable { path: PathBuf, reason: String },
-    /// Group or others have rights to it.
+    /// The file's mode gives other users access.
     #[error("seal key {}: mode {mode:04o} lets others read it; it must be 0600", path.display())]
     Exposed { path: PathBuf, mode: u32 },
-    /// Somebody else owns it, who could have put it there.
+    /// The file belongs to another user, who could have planted it.
     #[error("seal key {}: user {owner} owns it, neither this process's user {own} nor root", path.display())]
     Foreign { path: PathBuf, owner: u32, own: u32 },
-    /// It has not exactly 32 bytes.
+    /// The file is not exactly 32 bytes long.
     #[error("seal key {}: it must have exactly 32 bytes; {found}", path.display())]
     WrongLength { path: PathBuf, found: &'static str },
 }
 
 impl KeyFile {
-    /// Bytes of a key file.
+    /// The size of a key file.
     pub const BYTES: usize = 32;
 
     /// Reads a key file.
@@ -75,7 +77,8 @@ impl KeyFile {
                 own,
             });
         }
-        // Room for a key that was written as text, read without reallocation, so that no copy stays behind.
+        // Large enough to recognize a key written as text. A fixed buffer leaves no copies through
+        // reallocation.
         let mut bytes = Zeroizing::new([0_u8; 2 * Self::BYTES + 4]);
         let mut length = 0;
         let mut reader = file.take(bytes.len() as u64);
@@ -92,7 +95,7 @@ impl KeyFile {
         Ok(Self::new(key))
     }
 
-    /// Makes a new key file with mode 0600 and returns its key's id. Never replaces a file.
+    /// Creates a key file with mode 0600 and returns the key's ID. Never overwrites a file.
     pub fn generate(path: &Path) -> Result<String, KeyFileError> {
         let unusable = |error: std::io::Error| unusable(path, &error);
         let mut file = OpenOptions::new()
@@ -106,7 +109,7 @@ impl KeyFile {
         Ok(id)
     }
 
-    /// Writes what a new key file would hold, and returns the key's id.
+    /// Writes a new key to `output` and returns the key's ID.
     pub fn generate_into(output: &mut impl Write) -> std::io::Result<String> {
         let key = Key::random();
         output.write_all(key.as_bytes())?;
@@ -114,7 +117,7 @@ impl KeyFile {
     }
 
     fn new(key: Key) -> Self {
-        // 64 bits of a hash of 256 random bits: enough to tell keys apart, of no use to find one.
+        // 64 bits of a hash of 256 random bits: enough to tell keys apart, but useless for recovering one.
         let hash = Sha256::new_with_prefix(b"conclave seal key id 1\0")
             .chain_update(key.as_bytes())
             .finalize();
@@ -143,7 +146,7 @@ impl SealProvider for KeyFile {
     }
 }
 
-/// What people put there in place of a key's bytes, and how to make those of it.
+/// Diagnoses a key file of the wrong length, and suggests how to convert it.
 fn what_it_is(bytes: &[u8]) -> &'static str {
     let text = bytes.trim_ascii();
     let all = |allowed: fn(&u8) -> bool| text.iter().all(allowed);
@@ -206,7 +209,7 @@ mod tests {
         }
         mode(&path, 0o400);
         assert!(KeyFile::load(&path).is_ok());
-        // Its group may read it where root owns it, and not elsewhere.
+        // Group read access is accepted only if root owns the file.
         mode(&path, 0o640);
         let is_of_root = fs::metadata(&path).unwrap().uid() == 0;
         assert_eq!(KeyFile::load(&path).is_ok(), is_of_root);

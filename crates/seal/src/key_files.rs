@@ -1,5 +1,5 @@
-//! Which files this node may find its seal key in: the configured one, and those that a `rekey` on
-//! this node brought, until the configuration names them.
+//! The key files in which a node looks for its seal key: the configured one, and those passed to `rekey` on
+//! this node, which the configuration may not name yet.
 
 use super::{
     key_file::{KeyFile, KeyFileError},
@@ -11,28 +11,28 @@ use std::{
     sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard},
 };
 
-/// The files, by path: each is read anew whenever a key is needed.
+/// The paths of the key files. A file is read again whenever its key is needed.
 pub struct KeyFiles(RwLock<Paths>);
 
 struct Paths {
     /// `None`: the node stays sealed.
     configured: Option<PathBuf>,
-    /// The latest last.
+    /// Files passed to `rekey`, oldest first.
     brought: Vec<Brought>,
 }
 
 struct Brought {
     path: PathBuf,
-    /// The id of the key that was in it.
+    /// The ID of the key that the file contained.
     id: String,
 }
 
 impl KeyFiles {
-    /// Files of a `rekey` that are remembered. The one before the last is needed while the last is
-    /// on its way, or when that fails.
+    /// How many `rekey` files are remembered. The previous one is needed while a rekey is in flight, or if it
+    /// fails.
     const BROUGHT: usize = 8;
 
-    /// Only the configured one.
+    /// Starts with only the configured file.
     pub fn new(configured: Option<PathBuf>) -> Self {
         Self(RwLock::new(Paths {
             configured,
@@ -40,13 +40,13 @@ impl KeyFiles {
         }))
     }
 
-    /// The configuration names another now.
+    /// Replaces the configured path after a reload.
     pub fn configure(&self, path: Option<PathBuf>) {
         self.write().configured = path;
     }
 
-    /// A `rekey` brings one: the key in it, which can be found by its id from now on. However many are
-    /// brought in vain, that of the key `in_use`, which the stored keyring needs, is not forgotten.
+    /// Loads and remembers a file passed to `rekey`, so that its key can be found by ID. The file of the key
+    /// `in_use`, which the stored keyring needs, is never evicted, however many rekeys fail.
     pub fn bring(&self, path: PathBuf, in_use: Option<&str>) -> Result<Arc<dyn SealProvider>, KeyFileError> {
         let key = KeyFile::load(&path)?;
         let brought = &mut self.write().brought;
@@ -77,7 +77,7 @@ impl Paths {
         load(self.configured.as_ref().ok_or(SealedReason::NoKeyConfigured)?)
     }
 
-    /// Where the key is nowhere: why the configured file does not have it.
+    /// Finds the key with this ID. If no file has it, the error describes the configured file.
     fn with_id(&self, id: &str) -> Result<KeyFile, SealedReason> {
         let configured = self.configured();
         if configured.as_ref().is_ok_and(|key| key.id() == id) {
@@ -146,7 +146,7 @@ mod tests {
             Some(SealedReason::NoKeyConfigured)
         );
 
-        // What fails again and again does not push out the one that is needed.
+        // Repeated failed rekeys do not evict the key that is in use.
         let needed = &brought[1].1;
         for (path, _) in brought.iter().chain(&brought) {
             files.bring(path.clone(), Some(needed)).unwrap();

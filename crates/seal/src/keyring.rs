@@ -1,9 +1,13 @@
-//! The keyring: every key that outlives a process, and what they are used for.
+//! The keyring: the cluster's persistent keys, and the encryption and HMAC operations that use them.
 //!
-//! Data keys have terms; a rotation adds one, and everything is sealed under the newest. The token
-//! key and the digest keys outlive terms and never change in place, since places and digests were
-//! computed with them. After a leak there is a new digest key for what is stored from then on, and a new one that signs
-//! checkpoints. What a leaked one reveals is in `docs/decisions/cryptography.md`.
+//! - Data keys encrypt stored data. A rotation adds a key with the next term, and new data uses the newest.
+//! - The token key computes the HMACs ([`Token`]s) by which the state machine finds names, principals and
+//!   leases. It never changes.
+//! - Digest keys compute the digests of values. An ordinary rotation keeps them, because stored digests
+//!   depend on them.
+//!
+//! After a leak, a new digest key and a new checkpoint signing key are added.
+//! `docs/dev/decisions/cryptography.md` says what a leaked key reveals.
 
 use super::{
     cipher::{self, Binding, Bound, KeyringId, Kind, LeaseBinding},
@@ -23,41 +27,42 @@ use serde::{Deserialize, Serialize};
 use subtle::ConstantTimeEq;
 use zeroize::{Zeroize, ZeroizeOnDrop, Zeroizing};
 
-/// All keys of a cluster. Neither `Debug` nor printable.
+/// All keys of a cluster. It implements neither `Debug` nor `Display`.
 pub struct Keyring(Contents);
 
-/// Why something could not be opened. No case names a secret.
+/// A decryption error. It never names a secret.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum OpenError {
-    /// It was sealed under a term that this keyring does not have (yet).
+    /// The data was encrypted under a key term that this keyring does not have (yet).
     #[error("sealed under key term {0}, which this node does not have")]
     UnknownTerm(u32),
-    /// Another key, other bytes, or another binding.
+    /// The key, the ciphertext or the associated data is wrong.
     #[error(transparent)]
     CannotOpen(#[from] CannotOpen),
-    /// The value opened, but is not the one that its digest was made for.
+    /// The value was decrypted, but does not match its digest.
     #[error("the value does not have its digest")]
     WrongDigest,
-    /// It opened, but is not what it should be.
+    /// The data was decrypted, but cannot be decoded.
     #[error("the plaintext is malformed")]
     Malformed,
 }
 
-/// A keyring as it is written, before it is sealed.
+/// The keyring's serialized form, before encryption.
 #[derive(Clone, Serialize, Deserialize, Zeroize, ZeroizeOnDrop)]
 struct Contents {
     id: KeyringId,
-    /// Counts changes of the keys themselves; another wrapping leaves it.
+    /// Incremented when the keys change, but not when the keyring is only rewrapped.
     generation: u64,
     data_keys: Vec<NumberedKey>,
     #[serde(with = "written_key")]
     token_key: Key,
-    /// And, under numbers from [`CHECKPOINT_KEYS`] on, those that sign checkpoints. Builds that know nothing of these read
-    /// such a keyring all the same: they look for digest keys by their number, and make new digests with the last one.
+    /// Also contains the checkpoint signing keys, numbered from [`CHECKPOINT_KEYS`]. Builds that do not know
+    /// those can still read the keyring, because they look up digest keys by number and create digests with
+    /// the last one.
     digest_keys: Vec<NumberedKey>,
 }
 
-/// The numbers of keys that sign checkpoints begin here.
+/// The first number of the checkpoint signing keys.
 const CHECKPOINT_KEYS: u32 = 1 << 31;
 
 #[derive(Clone, Serialize, Deserialize, Zeroize, ZeroizeOnDrop)]
@@ -67,7 +72,7 @@ struct NumberedKey {
     key: Key,
 }
 
-/// A key as the keyring writes it, into buffers that are wiped and sealed. Nothing else can.
+/// The only serialization of a [`Key`]. The keyring writes it into buffers that are encrypted and zeroized.
 mod written_key {
     use super::Key;
     use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -81,7 +86,7 @@ mod written_key {
     }
 }
 
-/// A name as it is sealed.
+/// A secret path's serialized form, before encryption.
 #[derive(Serialize, Deserialize)]
 struct WrittenName {
     namespace: String,
@@ -90,7 +95,8 @@ struct WrittenName {
 }
 
 impl Keyring {
-    /// Proofs of one write, for those who still hold a keyring from before so many leaks.
+    /// The maximum number of proofs in one write, and so the number of leak rotations that a node can be
+    /// behind.
     const PROOFS_MAX: usize = 1024;
 
     /// A new keyring with a random id.
@@ -110,7 +116,7 @@ impl Keyring {
         })
     }
 
-    /// The same keyring with one more data key term.
+    /// Returns a copy with a new data key for the next term.
     pub fn with_next_term(&self) -> Self {
         let mut contents = self.0.clone();
         contents.generation += 1;
@@ -118,32 +124,32 @@ impl Keyring {
         Self(contents)
     }
 
-    /// The same keyring with a new key wherever one can be replaced: after the present ones leaked. Digests under
-    /// different keys are never compared, so that an unchanged value that is put again is stored again, once.
+    /// Returns a copy in which every replaceable key is new, for use after a leak. Digests under different
+    /// keys are never compared, so the next put of an unchanged value stores it again.
     pub fn with_keys_replaced(&self) -> Self {
         let Self(mut contents) = self.with_next_term();
         let number = newest(&contents.digest_keys).number + 1;
-        // The digest key last: it is the one in use.
+        // The digest key goes last, because the last key is the one in use.
         contents.digest_keys = with_new(&contents.digest_keys, &[CHECKPOINT_KEYS + number, number]);
         Self(contents)
     }
 
-    /// The same keyring once more, to be wrapped anew.
+    /// Returns an identical copy, for rewrapping.
     pub(super) fn duplicate(&self) -> Self {
         Self(self.0.clone())
     }
 
-    /// Its random id.
+    /// The keyring's random ID.
     pub fn id(&self) -> &KeyringId {
         &self.0.id
     }
 
-    /// Counts changes of the keys.
+    /// A counter that is incremented whenever the keys change.
     pub fn generation(&self) -> u64 {
         self.0.generation
     }
 
-    /// The term that is sealed under.
+    /// The term of the data key that encrypts new data.
     pub fn key_term(&self) -> u32 {
         newest(&self.0.data_keys).number
     }
@@ -153,7 +159,7 @@ impl Keyring {
         self.0.id == other.0.id && self.0.generation == other.0.generation
     }
 
-    /// Where a secret lies, in tokens.
+    /// Computes a secret's name key.
     pub fn place(&self, name: &FullName) -> Place {
         Place {
             name: self.name_token(name),
@@ -161,7 +167,7 @@ impl Keyring {
         }
     }
 
-    /// A whole store, in tokens: the name is [`Token::NONE`].
+    /// Computes the name key of a whole mount. Its name part is [`Token::NONE`].
     pub fn store_place(&self, store: &StorePath) -> Place {
         self.place_of_store(&store.namespace, &store.store)
     }
@@ -174,53 +180,53 @@ impl Keyring {
         }
     }
 
-    /// Where the records of a namespace lie that decide rights there: a store's token in the system's namespace.
+    /// Computes the store, within the system namespace, that holds a namespace's authorization records.
     pub fn record_store(&self, namespace: &NamespacePath) -> Token {
         self.token(TokenKind::RecordStore, &[namespace.as_str()])
     }
 
-    /// Where those lie of which there are many, and whose names begin with the same folder.
+    /// Computes the store for numerous authorization records whose names share the prefix `folder`.
     pub fn record_folder(&self, namespace: &NamespacePath, folder: &str) -> Token {
         self.token(TokenKind::RecordStore, &[namespace.as_str(), folder])
     }
 
-    /// The token of one of them in its place.
+    /// Computes the HMAC of an authorization record's name.
     pub fn record(&self, namespace: &NamespacePath, kind: &str, name: &str) -> Token {
         self.token(TokenKind::Record, &[namespace.as_str(), kind, name])
     }
 
-    /// The id of the lease for which somebody presents this.
+    /// Computes a lease's ID from the credential that its holder presents.
     pub fn lease_id(&self, presented: &[u8]) -> [u8; 16] {
         self.token(TokenKind::Lease, &[presented]).0
     }
 
-    /// The token of a store of leases.
+    /// Computes the store for one kind of lease in a namespace.
     pub fn lease_store(&self, kind: &str, namespace: &NamespacePath) -> Token {
         self.token(TokenKind::LeaseStore, &[kind, namespace.as_str()])
     }
 
-    /// The token of a store of what lies within a lease.
+    /// Computes the store for one kind of data that belongs to a lease.
     pub fn lease_store_within(&self, kind: &str, lease: [u8; 16]) -> Token {
         self.token(TokenKind::LeaseStore, &[kind.as_bytes(), &lease])
     }
 
-    /// By which one of its leases is found without its bearer.
+    /// Computes the handle by which a lease in `store` is found without its credential.
     pub fn lease_handle(&self, store: Token, handle: &str) -> Token {
         self.token(TokenKind::LeaseHandle, &[&store.0[..], handle.as_bytes()])
     }
 
-    /// A principal's token.
+    /// Computes the HMAC of a principal.
     pub fn principal(&self, principal: &Principal) -> Token {
         self.token(TokenKind::Principal, &[principal.as_str()])
     }
 
-    /// Seals under the newest term.
+    /// Encrypts with the newest data key.
     pub fn seal(&self, binding: &impl Bound, plaintext: &[u8]) -> Sealed {
         let newest = newest(&self.0.data_keys);
         cipher::seal(&self.0.id, newest.number, &newest.key, binding, plaintext)
     }
 
-    /// The same of what is made of a fresh salt.
+    /// Like [`Self::seal`], for a plaintext that `make` builds from a fresh salt.
     pub fn seal_salted(
         &self,
         binding: &impl Bound,
@@ -230,19 +236,19 @@ impl Keyring {
         cipher::seal_salted(&self.0.id, newest.number, &newest.key, binding, make)
     }
 
-    /// Opens what was sealed under any term.
+    /// Decrypts data of any key term.
     pub fn open(&self, binding: &impl Bound, sealed: &Sealed) -> Result<Zeroizing<Vec<u8>>, OpenError> {
         let key =
             numbered(&self.0.data_keys, sealed.key_term).ok_or(OpenError::UnknownTerm(sealed.key_term))?;
         Ok(cipher::open(&self.0.id, key, binding, sealed)?)
     }
 
-    /// Seals a value of a store that decides no rights, with its digest.
+    /// Encrypts an ordinary secret value and computes its digest.
     pub fn seal_value(&self, secret: SecretId, value: &Plaintext) -> (Sealed, ValueDigest) {
         self.seal_with_digest(&value_binding(secret, None), value.as_bytes())
     }
 
-    /// Opens such a value and checks its digest.
+    /// Decrypts an ordinary secret value and verifies its digest.
     pub fn open_value(
         &self,
         secret: SecretId,
@@ -253,8 +259,8 @@ impl Keyring {
         Ok(value.into())
     }
 
-    /// Seals what decides rights, with its digest. It opens only while the sealed bytes of its secret are at this revision,
-    /// the one that the write results in: so nobody puts an old one back.
+    /// Encrypts an authorization record and computes its digest. `sealed_revision` is the revision that the
+    /// write will create. The record decrypts only at that revision, which prevents replay.
     pub fn seal_record(
         &self,
         secret: SecretId,
@@ -264,7 +270,7 @@ impl Keyring {
         self.seal_with_digest(&value_binding(secret, Some(sealed_revision)), record)
     }
 
-    /// Opens such a record and checks its digest.
+    /// Decrypts an authorization record and verifies its digest.
     pub fn open_record(
         &self,
         secret: SecretId,
@@ -290,12 +296,12 @@ impl Keyring {
         Ok(value)
     }
 
-    /// Seals the content of a lease.
+    /// Encrypts a lease's content.
     pub fn seal_lease(&self, lease: [u8; 16], store: Token, content: &[u8]) -> Sealed {
         self.seal(&LeaseBinding { lease, store }, content)
     }
 
-    /// Opens it.
+    /// Decrypts a lease's content.
     pub fn open_lease(
         &self,
         lease: [u8; 16],
@@ -305,7 +311,7 @@ impl Keyring {
         self.open(&LeaseBinding { lease, store }, sealed)
     }
 
-    /// Seals a secret's name.
+    /// Encrypts a secret's path.
     pub fn seal_name(&self, secret: SecretId, name: &FullName) -> Sealed {
         let written = WrittenName {
             namespace: name.namespace.as_str().to_owned(),
@@ -323,7 +329,7 @@ impl Keyring {
         )
     }
 
-    /// Opens a secret's name.
+    /// Decrypts a secret's path.
     pub fn open_name(&self, secret: SecretId, sealed: &Sealed) -> Result<FullName, OpenError> {
         let bytes = self.open(
             &Binding {
@@ -353,7 +359,7 @@ impl Keyring {
         }
     }
 
-    /// The number of the key that digests are made with.
+    /// The number of the key that computes new digests.
     pub fn digest_key(&self) -> u32 {
         newest(&self.0.digest_keys).number
     }
@@ -374,13 +380,14 @@ impl Keyring {
         }
     }
 
-    /// Shows whoever has the same newest digest key that a holder of this keyring wrote the message.
+    /// Computes a proof: a MAC that shows nodes with the same newest digest key that a holder of this keyring
+    /// wrote the message.
     pub(super) fn prove(&self, message: &[u8]) -> ValueDigest {
         proof(newest(&self.0.digest_keys), message)
     }
 
-    /// Shows the same to whoever holds this keyring at any generation up to this one: a proof with each digest key, the
-    /// newest first.
+    /// Computes a proof with each digest key, newest first, so that holders of any earlier generation can
+    /// verify one.
     pub(super) fn prove_to_all(&self, message: &[u8]) -> Vec<ValueDigest> {
         let keys = self.0.digest_keys.iter().rev();
         keys.filter(|key| key.number < CHECKPOINT_KEYS)
@@ -389,35 +396,37 @@ impl Keyring {
             .collect()
     }
 
-    /// Recomputes a proof and compares in constant time. Only one with the newest digest key counts: those before may
-    /// have leaked.
+    /// Verifies a proof in constant time. Only a proof with the newest digest key is accepted, because
+    /// earlier keys may have leaked.
     pub(super) fn is_proven(&self, message: &[u8], key: u32, mac: &[u8]) -> bool {
         let newest = newest(&self.0.digest_keys);
         newest.number == key && proof(newest, message).mac.ct_eq(mac).into()
     }
 
-    /// Whether it is the given keyring, or was made from it: nobody makes one who lacks that one's newest digest key.
+    /// Whether this keyring is `earlier` or derives from it. Forging that requires the newest digest key of
+    /// `earlier`.
     pub(super) fn follows(&self, earlier: &Self) -> bool {
         let newest = newest(&earlier.0.digest_keys);
         self.0.id == earlier.0.id
             && numbered(&self.0.digest_keys, newest.number).is_some_and(|key| *key == newest.key)
     }
 
-    /// What every holder of this keyring has, also at another term, until keys that leaked are replaced. It wraps the
-    /// keyring where shares open it ([`super::shares`]).
+    /// Derives the holders' key, which wraps the keyring under a Shamir seal ([`super::shares`]). It stays
+    /// the same across ordinary rotations, and changes after a leak.
     pub(super) fn holders_key(&self) -> Key {
         let newest = &newest(&self.0.digest_keys).key;
         let parts = [b"conclave holders key 1\0".as_slice(), newest.as_bytes()];
         self.0.token_key.mac(&parts).into()
     }
 
-    /// What the key follows from that signs checkpoints of the audit.
+    /// The seed of the key that signs audit checkpoints.
     pub fn checkpoint_seed(&self) -> Key {
         let replaced = self.replaced_checkpoint_keys().last();
         replaced.cloned().unwrap_or_else(|| self.first_checkpoint_seed())
     }
 
-    /// The same of the keys that signed before, the oldest first. They leaked: nothing that is signed now is theirs.
+    /// The seeds of the previous checkpoint signing keys, oldest first. They have leaked and must not sign
+    /// anything.
     pub fn former_checkpoint_seeds(&self) -> Vec<Key> {
         let first = std::iter::once(self.first_checkpoint_seed());
         let mut seeds: Vec<Key> = first.chain(self.replaced_checkpoint_keys().cloned()).collect();
@@ -425,7 +434,7 @@ impl Keyring {
         seeds
     }
 
-    /// It follows from the token key, as long as it was never replaced.
+    /// The first seed is derived from the token key.
     fn first_checkpoint_seed(&self) -> Key {
         self.0.token_key.mac(&[b"conclave checkpoint key 1\0"]).into()
     }
@@ -436,21 +445,21 @@ impl Keyring {
             .map(|numbered| &numbered.key)
     }
 
-    /// What stands for a text where audit records are shown as Vault's devices write them: the same at every node and for
-    /// good, and it says nothing of the text.
+    /// Hashes a text for audit entries in the format of Vault's audit devices. The hash is the same on every
+    /// node, never changes, and reveals nothing about the text.
     pub fn audit_hash(&self, text: &[u8]) -> [u8; 32] {
         self.audit_hash_of_lease(self.lease_id(text))
     }
 
-    /// The same of what the holder of a lease presents, by the lease's id.
+    /// Computes the [`Self::audit_hash`] of a lease's credential from the lease's ID.
     pub fn audit_hash_of_lease(&self, lease: [u8; 16]) -> [u8; 32] {
         let key = Key::from(self.0.token_key.mac(&[b"conclave audit hash 1\0"]));
         key.mac(&[&lease])
     }
 
-    /// Its encoding, to be sealed.
+    /// Serializes the keyring for encryption.
     pub(super) fn encode(&self) -> Zeroizing<Vec<u8>> {
-        // Room for all of it, so that growing leaves no copy behind that nobody wipes.
+        // Reserve enough up front, because reallocation would leave a copy that is not zeroized.
         let numbered = self.0.data_keys.len() + self.0.digest_keys.len();
         let mut bytes = Zeroizing::new(Vec::with_capacity(256 + 64 * numbered));
         codec::encode_into(&self.0, &mut bytes);
@@ -474,9 +483,9 @@ impl Keyring {
         )
     }
 
-    /// HMAC-SHA-256 truncated to 16 bytes. Kinds are kept apart, and lengths before the parts keep
-    /// two lists of parts apart. A name's token covers where it lies, so that equal names in two
-    /// stores do not show as equal.
+    /// HMAC-SHA-256, truncated to 16 bytes. The kind separates domains, and length prefixes make the parts
+    /// unambiguous. A name's HMAC includes its namespace and store, so equal names in two stores cannot be
+    /// correlated.
     fn token(&self, kind: TokenKind, parts: &[impl AsRef<[u8]>]) -> Token {
         let mut mac = self.0.token_key.begin_mac();
         mac.update(b"conclave token 1\0");
@@ -490,7 +499,7 @@ impl Keyring {
     }
 }
 
-/// Numbers are part of the format: never reorder, only append.
+/// The domain of an HMAC. The numbers are part of the format: never reorder, only append.
 #[derive(Clone, Copy)]
 #[repr(u8)]
 enum TokenKind {
@@ -524,7 +533,8 @@ fn proof(NumberedKey { number, key }: &NumberedKey, message: &[u8]) -> ValueDige
     }
 }
 
-/// These keys, and new ones with these numbers. A list that grew would leave the former ones in freed memory.
+/// Copies `keys` and appends new keys with these numbers. Growing a list in place would leave keys in freed
+/// memory.
 fn with_new(keys: &[NumberedKey], numbers: &[u32]) -> Vec<NumberedKey> {
     let mut all = Vec::with_capacity(keys.len() + numbers.len());
     all.extend_from_slice(keys);
@@ -562,7 +572,7 @@ mod tests {
         FullName::setec(text).unwrap()
     }
 
-    /// Compiles only while none of these can be printed or written: else `Marker` is ambiguous.
+    /// Compiles only while none of these types can be printed or serialized; otherwise `Marker` is ambiguous.
     #[test]
     fn keys_and_plaintexts_have_no_debug_and_no_serialize() {
         trait Marker<Which> {
@@ -577,7 +587,7 @@ mod tests {
         <Plaintext as Marker<_>>::is_neither();
     }
 
-    /// Likewise, while what was opened has one owner, who wipes it.
+    /// Compiles only while these types cannot be cloned, so that each has one owner that zeroizes it.
     #[test]
     fn keyrings_and_plaintexts_are_not_copied() {
         trait Marker<Which> {
@@ -624,7 +634,7 @@ mod tests {
     fn after_a_leak_nothing_new_is_made_with_what_leaked() {
         let leaked = Keyring::generate();
         assert!(leaked.former_checkpoint_seeds().is_empty());
-        // An ordinary rotation leaves what is compared: else unchanged values would become new versions.
+        // An ordinary rotation keeps digests stable, or putting an unchanged value would create a version.
         let rotated = leaked.with_next_term();
         assert_eq!(rotated.digest(A, b"v"), leaked.digest(A, b"v"));
         assert!(rotated.checkpoint_seed() == leaked.checkpoint_seed());
@@ -637,7 +647,7 @@ mod tests {
         assert!(leaked.check_digest(A, b"v", &replaced.digest(A, b"v")).is_err());
         assert!(replaced.checkpoint_seed() != leaked.checkpoint_seed());
         assert!(replaced.former_checkpoint_seeds() == [leaked.checkpoint_seed()]);
-        // Places stay where they are.
+        // Name keys do not change.
         assert_eq!(replaced.place(&name("a")), leaked.place(&name("a")));
 
         let again = Keyring::decode(&replaced.with_keys_replaced().encode()).unwrap();
@@ -646,7 +656,7 @@ mod tests {
         assert!(again.check_digest(A, b"v", &replaced.digest(A, b"v")).is_ok());
     }
 
-    /// What builds rely on that know no keys of checkpoints: they have the same record, and take the last of these keys.
+    /// Builds that do not know checkpoint keys read the same record and use the last key as the digest key.
     #[test]
     fn earlier_builds_go_on_with_replaced_keys() {
         let Keyring(contents) = Keyring::generate().with_keys_replaced();
@@ -715,7 +725,8 @@ mod tests {
         assert_eq!(keyring.store_place(&StorePath::setec()).name, Token::NONE);
     }
 
-    /// Whoever keeps records for years looks for them by it. Computed by Python's `hmac`.
+    /// Users search archived audit entries by this hash, so it must never change. The expected value is from
+    /// Python's `hmac`.
     #[test]
     fn the_hash_of_a_text_in_audit_records_stays() {
         let keyring = Keyring::decode(&golden("keyring")).unwrap();

@@ -1,8 +1,10 @@
-//! Sealing: nothing below the edge ever sees plaintext.
+//! The keyring, encryption of stored data, unsealing and key rotation.
 //!
-//! A key file, or a key that people hold in shares, wraps the key of the keyring; the keyring, stored through the cluster,
-//! holds the data keys by term, the token key and the digest keys. A node without its key is sealed: it votes and stores,
-//! and answers clients "sealed".
+//! The seal key (a key file, or Shamir shares) wraps the key that encrypts the keyring. The keyring is stored
+//! in the cluster and contains the data keys, the token key and the digest keys. A node without the seal key
+//! is sealed: it votes and replicates, but serves no secrets.
+//!
+//! In function and type names, `seal` and `open` usually mean encrypt and decrypt, as in AEAD libraries.
 //!
 //! May depend on `conclave-cluster`, `conclave-jobs`, `conclave-types` and the crates below them.
 

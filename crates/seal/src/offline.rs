@@ -1,4 +1,4 @@
-//! Opens the keyring of a state that no node is serving, for `restore` and `cluster recover`.
+//! Decrypts the keyring of a state that no node is serving, for `restore` and `cluster recover`.
 
 use super::{
     KeyFile, Keyring, Share,

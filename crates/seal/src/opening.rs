@@ -1,4 +1,4 @@
-//! Opening the committed keyring: which one counts, and with what it is opened.
+//! One unseal attempt: reads the committed keyring, decrypts it, and rejects one that is older or forged.
 
 use super::{
     attempt::Failure,
@@ -16,7 +16,8 @@ use std::{
 use tokio::time::Instant;
 
 impl Sealer {
-    /// What is stored here may be long replaced after a crash: by it alone no node that has just started is sealed.
+    /// Tries to decrypt the stored keyring. The local state can be stale after a restart, so a failure that
+    /// depends on it is retried after catching up.
     pub(super) async fn try_unseal(&self, key: Option<&dyn SealProvider>) -> Result<Held, Failure> {
         let tried = self.open_stored(key).await;
         let is_outdated = self.keyring().is_err()
@@ -31,7 +32,8 @@ impl Sealer {
         self.open_stored(key).await
     }
 
-    /// Whether this node has applied all that was committed when it started. Asks the others once.
+    /// Waits, once, until this node has applied everything that was committed when it started. Returns
+    /// whether it has.
     pub(super) async fn catch_up(&self) -> bool {
         if !self.has_caught_up.load(Ordering::Acquire) {
             let caught_up = self.cluster.read_barrier(Instant::now() + Self::PATIENCE).await;
@@ -58,14 +60,15 @@ impl Sealer {
         self.open(&stored, held.as_ref(), key).await
     }
 
-    /// Opens the stored keyring, which must not be older than the one that is held. `key`: a seal key that no source gives.
+    /// Decrypts the stored keyring, which must not be older than `held`. `key` overrides the seal source.
     pub(super) async fn open(
         &self,
         stored: &StoredKeyring,
         held: Option<&Held>,
         key: Option<&dyn SealProvider>,
     ) -> Result<Held, Failure> {
-        // Where shares open it, whoever holds it needs none, until keys that leaked are replaced.
+        // With a Shamir seal, an unsealed node needs no shares to reload the keyring, except after a leak
+        // rotation.
         if let (Some(held), Some(lock)) = (held, stored.share_lock())
             && stored.is_proven_to(&held.keyring)
             && let Ok(keyring) = stored.open(&lock.held_with(&held.keyring)).await
@@ -73,7 +76,8 @@ impl Sealer {
             return accept(stored, Some(held), keyring);
         }
         let without_key = |reason| match held.map(|held| &*held.keyring) {
-            // Whatever it says of itself: whoever has the keys did not write this.
+            // Without a valid proof, the envelope's claims cannot be trusted: the writer did not have the
+            // keys.
             Some(held) if !stored.is_proven_to(held) => Failure::Lost(strangers()),
             Some(held) if stored.is_older_than(held) => Failure::Lost(older()),
             Some(held) if stored.holds_the_keys_of(held) => Failure::HoldsAllKeys(reason),
@@ -88,7 +92,7 @@ impl Sealer {
             }
         };
         let keyring = stored.open(provider).await.map_err(|reason| match reason {
-            // It names the right seal key: whoever has that key did not write this.
+            // It names the right seal key but does not decrypt, so the writer did not have that key.
             SealedReason::Damaged(_) => Failure::Lost(reason),
             other => without_key(other),
         })?;
@@ -101,7 +105,7 @@ impl Sealer {
     }
 }
 
-/// What was opened, if it may take the place of what is held.
+/// Checks that a decrypted keyring may replace the one in memory.
 fn accept(stored: &StoredKeyring, held: Option<&Held>, keyring: Keyring) -> Result<Held, Failure> {
     match held {
         Some(Held { keyring: held, .. })
@@ -109,7 +113,8 @@ fn accept(stored: &StoredKeyring, held: Option<&Held>, keyring: Keyring) -> Resu
         {
             Err(Failure::Lost(older()))
         }
-        // A seal key that leaked may still be found here: by it alone nobody's keyring is the cluster's.
+        // This node may still have a leaked seal key, so decrypting with it does not prove that the keyring
+        // is genuine.
         Some(held) if !keyring.follows(&held.keyring) => Err(Failure::Lost(strangers())),
         _ => Ok(Held {
             keyring: Arc::new(keyring),

@@ -1,8 +1,9 @@
-//! A PGP key of somebody who is to get a share, or a root token. What is encrypted for it nobody else reads, neither whoever
-//! asked for it nor whoever sees it on its way.
+//! Encrypts unseal keys and root tokens to a recipient's PGP public key, so that not even the requester can
+//! read them.
 //!
-//! Which part of a key that is, the library leaves to its users: the newest that its owner made for that, and that has neither
-//! expired nor been revoked. Public keys pass through many hands, so that only parts count which the key itself signed.
+//! The PGP library leaves the choice of subkey to its caller. This module uses the newest encryption subkey
+//! that is neither expired nor revoked. Anyone can append subkeys to a public key, so only those signed by
+//! the primary key are considered.
 
 use bytes::Bytes;
 use pgp::{
@@ -18,50 +19,50 @@ use pgp::{
 use rand_core::OsRng;
 use zeroize::Zeroizing;
 
-/// Something secret, as the person gets it whom it is for.
+/// A secret in the form in which it is returned for its recipient.
 pub enum Given<T> {
-    /// Whoever asked for it sees it.
+    /// In plaintext, visible to the requester.
     InClear(T),
-    /// Only that person reads it.
+    /// Encrypted to the recipient's PGP key.
     Encrypted(Encrypted),
 }
 
 /// An OpenPGP message.
 pub struct Encrypted {
-    /// Of the key that it is for.
+    /// The fingerprint of the recipient's key.
     pub fingerprint: String,
-    /// Its bytes, without armour.
+    /// The binary message, without ASCII armor.
     pub message: Vec<u8>,
 }
 
-/// A public key that something can be encrypted for.
+/// A PGP public key that is usable for encryption.
 pub struct PgpKey {
     fingerprint: String,
     part: Part,
 }
 
-/// What of a key is encrypted for.
+/// The primary key or subkey that is used for encryption.
 enum Part {
     Primary(PublicKey),
     Subkey(PublicSubkey),
 }
 
-/// Why nothing can be encrypted for a key.
+/// Why a PGP key cannot be used for encryption.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum PgpKeyError {
-    /// It is something else, or armoured, or private.
+    /// The input is not a binary public key. Armored and private keys are rejected too.
     #[error("it is no public key as `gpg --export` writes it")]
     Unreadable,
-    /// Whom it would be for is not clear.
+    /// The input has several keys, so the recipient is ambiguous.
     #[error("there are several keys in it")]
     Several,
-    /// Its owner took it back.
+    /// The primary key is revoked.
     #[error("it was revoked")]
     Revoked,
-    /// Its owner gave it an end.
+    /// The primary key has expired.
     #[error("it has expired")]
     Expired,
-    /// It only signs, or what would do has ended, or is of a kind that is too weak or unknown.
+    /// The key can only sign, or its encryption subkeys are expired, revoked, too weak or of an unknown kind.
     #[error("nothing in it is fit to encrypt for")]
     Unfit,
     /// The key, or every subkey that could be used, has an algorithm that is not implemented.
@@ -69,11 +70,11 @@ pub enum PgpKeyError {
     UnsupportedAlgorithm(&'static str),
 }
 
-/// Shorter keys of RSA are within reach of whoever wants to read much.
+/// RSA keys below 2048 bits are too weak.
 const RSA_BYTES_MIN: usize = 256;
 
 impl PgpKey {
-    /// Takes a public key as its owner exports it, and tries it.
+    /// Parses a binary public key and checks that encryption works with it.
     pub fn read(bytes: &[u8]) -> Result<Self, PgpKeyError> {
         let bytes = without_trust_packets(bytes);
         let mut keys = SignedPublicKey::from_bytes_many(&bytes[..]).map_err(|_| PgpKeyError::Unreadable)?;
@@ -103,18 +104,18 @@ impl PgpKey {
         let fingerprint = primary.fingerprint().to_string();
         let parts = subkeys.into_iter().map(|subkey| Part::Subkey(subkey.key));
         let itself = is_for_all.then_some(Part::Primary(key.primary_key));
-        // Tried now, for once keys are in force nothing may go wrong any more.
+        // Try encrypting now, so that it cannot fail after the new keys have taken effect.
         let part = parts.chain(itself).find(|part| part.encrypt(b"").is_some());
         let part = part.ok_or(unusable.unwrap_or(PgpKeyError::Unfit))?;
         Ok(Self { fingerprint, part })
     }
 
-    /// By which people know it: in hexadecimal digits.
+    /// The fingerprint, in hexadecimal.
     pub fn fingerprint(&self) -> &str {
         &self.fingerprint
     }
 
-    /// Encrypts a text for it.
+    /// Encrypts a text to this key.
     pub fn encrypt(&self, text: &str) -> Result<Encrypted, PgpKeyError> {
         Ok(Encrypted {
             fingerprint: self.fingerprint.clone(),
@@ -167,23 +168,23 @@ fn unsupported(key: &impl KeyDetails) -> Option<PgpKeyError> {
     Some(PgpKeyError::UnsupportedAlgorithm(algorithm))
 }
 
-/// `None`: it is too weak, or of a kind that the library does not know.
+/// Returns `None` if the key is too weak or of a kind that the library does not know.
 fn encrypt(key: &impl EncryptionKey, plaintext: &[u8]) -> Option<Vec<u8>> {
     if let PublicParams::RSA(params) = key.public_params()
         && params.write_len() < RSA_BYTES_MIN
     {
         return None;
     }
-    // The library encrypts in place what it copied.
+    // The library copies the plaintext and encrypts the copy in place.
     let plaintext = Bytes::from_owner(Zeroizing::new(plaintext.to_vec()));
-    // Every program of the last twenty years reads that.
+    // SEIPD version 1 is the format that all OpenPGP implementations read.
     let message = MessageBuilder::from_bytes("", plaintext);
     let mut message = message.seipd_v1(OsRng, SymmetricKeyAlgorithm::AES256);
     message.encrypt_to_key(OsRng, key).ok()?;
     message.to_vec(OsRng).ok()
 }
 
-/// The last that a key signed about itself. Others sign it too, which says nothing here.
+/// Returns the newest valid self-signature. Third-party signatures are ignored.
 fn said_of_itself(key: &SignedPublicKey) -> Option<&Signature> {
     let primary = &key.primary_key;
     let of_names = key.details.users.iter().filter_map(|name| {
@@ -220,7 +221,7 @@ fn is_to_encrypt(said: &Signature) -> bool {
     uses.encrypt_comms() || uses.encrypt_storage()
 }
 
-/// Whether a key is over, or what was said of it. A time of 0 has no end.
+/// Whether the key or its self-signature has expired. A validity period of 0 means no expiry.
 fn has_ended(key: &impl KeyDetails, said: &Signature, now: Timestamp) -> bool {
     let ends = [
         (Some(key.created_at()), said.key_expiration_time()),
@@ -246,7 +247,7 @@ mod tests {
         types::Password,
     };
 
-    /// A key that signs, with a part for each of these kinds to encrypt for.
+    /// Generates a signing key with an encryption subkey of each given type.
     fn key(parts: &[KeyType]) -> SignedSecretKey {
         let mut wanted = SecretKeyParamsBuilder::default();
         wanted
@@ -318,7 +319,7 @@ mod tests {
         }
     }
 
-    /// GnuPG made these.
+    /// The keys were generated with GnuPG.
     #[test]
     fn a_key_is_used_as_its_owner_allows() {
         let read = |name| PgpKey::read(&line_of(include_str!("pgp_keys.txt"), name));

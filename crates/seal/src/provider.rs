@@ -1,29 +1,30 @@
-//! What wraps the keyring's key, and where a node finds it: key files now; key services join behind the same two
-//! interfaces. Where people hold the seal key in shares there is none to be found ([`super::shares`]).
+//! The traits for seal keys: [`SealSource`] finds one, and [`SealProvider`] wraps the keyring's key with it.
+//!
+//! With a Shamir seal the source has no key, and operators submit shares instead ([`super::shares`]).
 
 use super::{key::Key, reason::SealedReason};
 use futures::future::BoxFuture;
 use std::sync::Arc;
 
-/// Where a node finds its seal keys. It is asked anew whenever one is needed, so that a file that was
-/// mended, or a last share that came in, counts at the next attempt ([`super::Sealer::retry`]).
+/// Finds a node's seal keys. It is queried whenever a key is needed, so a fixed key file takes effect at the
+/// next attempt ([`super::Sealer::retry`]).
 pub trait SealSource: Send + Sync {
-    /// The one that this node is to use: a new keyring is wrapped under it.
+    /// Returns the configured seal key, which wraps a new keyring.
     fn configured(&self) -> Result<Arc<dyn SealProvider>, SealedReason>;
 
-    /// The one with this id, also if another is configured by now; else why this node has it not.
+    /// Returns the seal key with this ID, even if a different one is configured by now.
     fn with_id(&self, id: &str) -> Result<Arc<dyn SealProvider>, SealedReason>;
 
-    /// Whether it gives none: people hold the seal key in shares, and open each node with them.
+    /// Whether this is a Shamir seal, for which the source never returns a key.
     fn is_held_by_people(&self) -> bool {
         false
     }
 }
 
-/// Wraps and unwraps one key of 32 bytes, the one that the keyring is sealed under.
+/// A seal key. It wraps and unwraps the 32-byte key that encrypts the keyring.
 pub trait SealProvider: Send + Sync {
-    /// Names the key that wraps, and reveals nothing else of it. It is stored in clear beside what
-    /// was wrapped, so that a wrong key can be told from damage.
+    /// Identifies the seal key without revealing it. The ID is stored unencrypted next to the wrapped key, so
+    /// that a wrong key can be distinguished from corruption.
     fn id(&self) -> &str;
 
     /// Wraps `key`, bound to `context`.
@@ -40,10 +41,10 @@ pub trait SealProvider: Send + Sync {
 /// Why a provider could not wrap or unwrap.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum ProviderError {
-    /// Other bytes than it wrapped, or another context.
+    /// The wrapped key is corrupt, or the context is wrong.
     #[error("the wrapped key does not open under seal key {id}")]
     CannotUnwrap { id: String },
-    /// It does not answer now (a key service).
+    /// The provider is temporarily unavailable.
     #[error("{0}")]
     Unavailable(String),
 }

@@ -1,4 +1,4 @@
-//! Why a node has no keys.
+//! The reasons for which a node is sealed.
 
 use super::shares::Sharing;
 
@@ -8,50 +8,50 @@ pub enum SealedReason {
     /// The node has just started.
     #[error("the node is starting")]
     Starting,
-    /// No keyring was found yet, and no majority answered to make one.
+    /// There is no keyring yet, and no quorum was available to create one.
     #[error("the keyring is not there yet: {0}")]
     NoKeyring(String),
-    /// There was a keyring, or at least secrets are stored, and the keyring is gone. No other is ever
-    /// made in its place: it would open nothing of what is stored.
+    /// The keyring is missing, although one existed or secrets are stored. A new one is never created,
+    /// because it could not decrypt the stored data.
     #[error(
         "the keyring is gone from the cluster: only a node that still holds its keys can put it back; \
          do not restart nodes that are unsealed"
     )]
     KeyringGone,
-    /// People are to hold the seal key, and nobody had it made yet.
+    /// The cluster has a Shamir seal and has not been initialized.
     #[error("the cluster has no keys yet: somebody has to initialise it (`vault operator init`)")]
     NotInitialised,
-    /// People hold the seal key.
+    /// The node is waiting for unseal keys.
     #[error("{0} shares of the seal key open this node (`vault operator unseal`)")]
     AwaitsShares(Sharing),
-    /// Somebody closed the node.
+    /// An operator sealed the node.
     #[error("it was closed by hand: `conclave seal retry` or a restart opens it")]
     Closed,
     /// No seal key is configured.
     #[error("no seal key is configured")]
     NoKeyConfigured,
-    /// The seal key cannot be used now: the file that should hold it, or the service that keeps it.
+    /// The seal key's file or provider is unusable at the moment.
     #[error("{0}")]
     SealKey(String),
-    /// The configured seal key is another than the one that the keyring is sealed with.
+    /// The keyring is wrapped with a different seal key than the configured one.
     #[error("wrong seal key: the keyring is sealed with key {needed}, the configured key is {configured}")]
     WrongSealKey { needed: String, configured: String },
-    /// This node's state could not be read: its disk is damaged, or an error that passes.
+    /// This node's state could not be read, because of corruption or a transient error.
     #[error("the keyring cannot be read from this node's state: {0}")]
     Unreadable(String),
-    /// The stored keyring cannot be opened.
+    /// The stored keyring cannot be decrypted.
     #[error("the keyring is damaged: {0}")]
     Damaged(String),
 }
 
 impl SealedReason {
-    /// Whether nothing is wrong with the seal as far as this node knows: it waits for the other nodes, from whom it has
-    /// what is stored. No seal key and no operator of the seal helps there, so that nobody is told "sealed".
+    /// Whether the node is only waiting for the other nodes. Clients are then not told "sealed", because
+    /// neither a seal key nor an operator would help.
     pub fn is_awaited(&self) -> bool {
         matches!(self, Self::Starting | Self::NoKeyring(_))
     }
 
-    /// Whether it follows from what is stored, which may be long replaced where this node has not caught up.
+    /// Whether the reason depends on the local state, which can be stale until this node has caught up.
     pub(super) fn is_told_by_the_state(&self) -> bool {
         matches!(
             self,

@@ -1,19 +1,19 @@
-//! Re-sealing after a rotation: values, names and metadata under older terms are opened and sealed
-//! under the newest, secret by secret, on the precondition of the revision that was read.
+//! The background job that re-encrypts values, names and metadata with the newest data key after a rotation.
 //!
-//! What is left is derived from the terms that lie in clear beside the ciphertext, so that it can be
-//! interrupted anywhere, and two nodes that do it at once only waste work. The leader's edge and the
-//! node that was asked begin at once; others begin after a while, in case neither has keys. Passes
-//! follow one another until one finds nothing. A node that had not yet read the new keyring may have
-//! sealed under the old term what was committed behind that pass: one more pass follows when no such
-//! write can be on its way any more (see [`STRAGGLERS`]), and more if it finds one. Audit records
-//! keep their term.
+//! Each secret is rewritten on the precondition that its revision is unchanged. The remaining work follows
+//! from the key terms stored next to the ciphertexts, so the job can be interrupted anywhere, and concurrent
+//! runs only waste work. The leader and the node that was asked to rotate start immediately. Other nodes
+//! start after a delay, in case both are sealed.
 //!
-//! What decides rights is bound to its secret's sealed revision, so to the one that sealing it anew results in. Its
-//! counters ([`conclave_catalog::registry`]) stay: nothing is judged otherwise by it.
+//! Passes repeat until one finds nothing. A node that had not yet loaded the new keyring may still commit
+//! data under the old term after that pass. So one more pass runs when no such write can be in flight (see
+//! [`LATE_WRITE_WINDOW`]), and the job continues if it finds any. Audit entries are not re-encrypted.
 //!
-//! After a leak there is a new key for digests too, and a value gets its digest under that with its ciphertext, once
-//! the cluster's rules know how.
+//! Authorization records are bound to the `sealed_revision` that their re-encryption creates. Their change
+//! counters (`conclave_catalog::registry`) stay the same, because no permission changes.
+//!
+//! After a leak, values also get a digest under the new digest key, once the state machine version supports
+//! that.
 
 use super::{
     cipher::{Binding, Kind},
@@ -36,20 +36,19 @@ use tokio::time::Instant;
 
 const LOG_TARGET: &str = "conclave::seal::reseal";
 
-/// The interval also follows a pass that failed. The node that was asked to re-seal skips the takeover delay.
+/// The interval also applies after a failed pass. The node that was asked to rotate skips the takeover delay.
 const JOB: JobSchedule = JobSchedule {
     interval: Duration::from_secs(10),
     takeover_delay: Duration::from_secs(120),
 };
-/// Until a write that was sealed under the old term is in the log or never will be: apply refuses a
-/// proposal that is older than its window, and a node that has applied the new keyring has read it
-/// within seconds.
+/// The time after which a write under the old term is either committed or never will be. Apply rejects
+/// proposals older than the retry window, and a node loads a new keyring within seconds of applying it.
 const STRAGGLERS: Duration = Duration::from_millis(WINDOW_MS + 10_000);
-/// Bytes of one command; a single larger part goes alone.
+/// The ciphertext budget of one command. A larger part gets a command of its own.
 const COMMAND_BYTES: usize = 256 * 1024;
-/// Commands for one secret in one pass; what is left then waits for the next.
+/// The maximum number of commands per secret and pass. The rest waits for the next pass.
 const TRIES: usize = 64;
-/// Re-seals whenever the keyring has a new term, until the sealer is dropped.
+/// Re-encrypts whenever the keyring has a new term, until the sealer is dropped.
 pub async fn run(sealer: Weak<Sealer>) {
     let Some(notice) = sealer.upgrade().map(|sealer| sealer.reseal_asked.clone()) else {
         return;
@@ -77,7 +76,7 @@ pub async fn run(sealer: Weak<Sealer>) {
             Some(schedule) if schedule.newest == newest => schedule,
             other => {
                 if other.as_ref().is_some_and(|before| before.newest.term == term) {
-                    // The rules were raised: digests are to be replaced that could not be before.
+                    // The state machine version was raised, so digests can be replaced too.
                     progress(sealer, term, |progress| progress.finished = false);
                 }
                 other.insert(Schedule::new(newest, now))
@@ -112,12 +111,12 @@ pub async fn run(sealer: Weak<Sealer>) {
     }
 }
 
-/// What everything is to be under.
+/// The keys that all data should end up using.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct Newest {
-    /// The data keys' term.
+    /// The data key's term.
     term: u32,
-    /// The number of the key for digests; `None`: they stay as they are.
+    /// The digest key's number; `None` if digests are not replaced.
     digest_key: Option<u32>,
 }
 
@@ -142,11 +141,11 @@ struct Schedule {
 }
 
 enum Phase {
-    /// No pass was clean yet.
+    /// No pass has been clean yet.
     Working { from: Instant },
-    /// A pass was clean; one more is due once nothing under an older term can be on its way.
+    /// A pass was clean. A final one is due when no write under an older term can be in flight.
     LastLook { at: Instant },
-    /// That one was clean as well.
+    /// The final pass was clean too.
     Done,
 }
 
@@ -171,7 +170,7 @@ impl Schedule {
         !matches!(self.phase, Phase::Working { .. })
     }
 
-    /// A pass ended now, with what it found; `None`: it was interrupted.
+    /// Records the result of a pass that just ended; `None` if it was interrupted.
     fn passed(&mut self, found: Option<Found>, now: Instant) {
         self.phase = match (found, &self.phase) {
             (None, Phase::Working { .. }) => Phase::Working {
@@ -200,7 +199,7 @@ impl Schedule {
     }
 }
 
-/// One look at every secret.
+/// Scans all secrets and leases once.
 async fn pass(sealer: &Sealer, keyring: &Keyring, newest: Newest) -> io::Result<Found> {
     let term = newest.term;
     progress(sealer, term, |progress| progress.secrets_seen = 0);
@@ -222,10 +221,10 @@ async fn pass(sealer: &Sealer, keyring: &Keyring, newest: Newest) -> io::Result<
     }
 }
 
-/// A secret's revision, and its sealed parts under older keys.
+/// A secret's revision, and its ciphertexts that use older keys.
 struct Outdated {
     revision: u64,
-    /// That of its sealed bytes, where they are bound to it.
+    /// Set if the ciphertexts are bound to the secret's `sealed_revision`.
     sealed_revision: Option<u64>,
     parts: Vec<OutdatedPart>,
 }
@@ -233,7 +232,7 @@ struct Outdated {
 struct OutdatedPart {
     part: SealedPart,
     sealed: Sealed,
-    /// A value's.
+    /// Set if the part is a value.
     digest: Option<ValueDigest>,
 }
 
@@ -272,7 +271,7 @@ async fn reseal_secret(
                 }
             };
             bytes += size_bytes;
-            // Only the first step names the revision: the others follow it in one command.
+            // Only the first step checks the revision, because the command applies atomically.
             let unchanged = Precondition::AtRevision { secret, revision };
             steps.push(Step {
                 preconditions: if steps.is_empty() {
@@ -300,8 +299,7 @@ async fn reseal_secret(
     Ok(())
 }
 
-/// Opens a part and seals it again. The digest must be the value's: a value that was put in another's
-/// place is not carried on.
+/// Re-encrypts one part. A value's digest is verified first, so that a swapped ciphertext is not legitimized.
 fn reseal_part(
     keyring: &Keyring,
     newest: Newest,
@@ -337,7 +335,7 @@ fn reseal_part(
     })
 }
 
-/// What of a secret lies under older keys; `None` when nothing does.
+/// Returns the parts of a secret that use older keys, or `None` if there are none.
 fn outdated_parts(view: &StateView, newest: Newest, secret: SecretId) -> io::Result<Option<Outdated>> {
     let Some(found) = view.secret_view(&secret)? else {
         return Ok(None);
@@ -353,7 +351,8 @@ fn outdated_parts(view: &StateView, newest: Newest, secret: SecretId) -> io::Res
         Ok((view.sealed_value(&secret, number)?, digest))
     };
     if let Some(place) = found.place.filter(|place| place.namespace == SYSTEM_NAMESPACE) {
-        // All that is sealed there lies in the value. The keyring has rules of its own, and much lies in clear.
+        // In the system namespace only the value is encrypted, and often not even that. The keyring is
+        // handled separately.
         if let Some(active) = found.active.filter(|_| place != KEYRING_PLACE) {
             let (value, digest) = value_of(active)?;
             look(
@@ -362,7 +361,7 @@ fn outdated_parts(view: &StateView, newest: Newest, secret: SecretId) -> io::Res
                 digest,
             );
         }
-        // Signatures of checkpoints alone are sealed there as what decides no rights.
+        // Checkpoint signatures are the only records here that are not bound to a revision.
         let decides_rights = place.store != Token::AUDIT_SIGNATURES;
         return Ok((!parts.is_empty()).then_some(Outdated {
             revision: found.revision,
@@ -428,11 +427,11 @@ mod tests {
         schedule.passed(Some(CLEAN), now);
         assert_eq!(schedule.due(), Some(now + STRAGGLERS));
         assert!(STRAGGLERS > Duration::from_millis(WINDOW_MS));
-        // An interruption delays that look and does not replace it.
+        // An interruption delays the final pass but does not replace it.
         now += STRAGGLERS;
         schedule.passed(None, now);
         assert_eq!(schedule.due(), Some(now + JOB.interval));
-        // A straggler begins it all anew.
+        // A late write restarts the passes.
         now += JOB.interval;
         schedule.passed(Some(Found { resealed: 1, ..CLEAN }), now);
         assert_eq!((schedule.due(), schedule.is_finished()), (Some(now), false));
@@ -498,7 +497,7 @@ mod tests {
         };
         let opens_at = |revision| new.open_record(secret, revision, &replacement, &digest).is_ok();
         assert!(opens_at(8) && !opens_at(7) && !opens_at(9));
-        // An old one that somebody put back.
+        // A replayed old record.
         assert!(reseal(Some(8)).is_err() && reseal(None).is_err());
     }
 

@@ -1,4 +1,5 @@
-//! Re-sealing what leases hold. It has no revision but its own, and no digest; what ended goes by itself.
+//! Re-encrypts the contents of leases after a rotation. Leases have their own revisions and no digests.
+//! Expired ones are skipped, because they are deleted anyway.
 
 use super::{
     keyring::Keyring,
@@ -11,7 +12,8 @@ use std::io;
 
 const LOG_TARGET: &str = "conclave::seal::reseal_leases";
 
-/// One look at every lease. Those of a page are written at once, each by itself: any of them may end meanwhile.
+/// Scans all leases once. The leases of a page are rewritten concurrently in separate commands, because any
+/// of them may expire in the meantime.
 pub(super) async fn pass(sealer: &Sealer, keyring: &Keyring, term: u32, found: &mut Found) -> io::Result<()> {
     let mut after = None;
     loop {
@@ -50,7 +52,7 @@ fn is_outdated(lease: &LeaseView, term: u32) -> bool {
     lease.is_living && lease.content.key_term < term
 }
 
-/// The same content under the newest term. `None`: it does not open.
+/// Returns the operation that re-encrypts a lease's content, or `None` if it cannot be decrypted.
 fn refill(keyring: &Keyring, lease: &LeaseView) -> Option<Operation> {
     let id = lease.lease;
     let content = keyring.open_lease(id.0, lease.store, &lease.content);

@@ -1,33 +1,33 @@
-//! What the passes that re-encrypt secrets and leases have in common.
+//! Helpers shared by the passes that re-encrypt secrets and leases.
 
 use super::sealer::{ResealProgress, Sealer};
 use conclave_cluster::command::{Command, Outcome, Step};
 use std::{io, time::Duration};
 use tokio::time::Instant;
 
-/// Secrets read at once.
+/// Secrets or leases per page of a scan.
 pub(super) const PAGE: usize = 64;
 
-/// How long one command may take.
+/// The timeout of one command.
 const PATIENCE: Duration = Duration::from_secs(10);
 
-/// What a pass found under an older term.
+/// The ciphertexts under older keys that a pass found.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(super) struct Found {
     /// Parts that it replaced.
     pub(super) resealed: u64,
     /// Parts that it could not replace yet, because the secret kept changing.
     pub(super) left: u64,
-    /// Parts that do not open: no pass will ever replace them.
+    /// Parts that cannot be decrypted, which no pass will ever replace.
     pub(super) unopenable: u64,
 }
 
-/// Whoever closes a node closes it for what is under way too.
+/// Fails if the node is sealed, so that sealing it also stops a running pass.
 pub(super) fn check_unsealed(sealer: &Sealer) -> io::Result<()> {
     sealer.keyring().map(drop).map_err(io::Error::other)
 }
 
-/// Answers once this node has applied it.
+/// Proposes a command and waits until this node has applied it.
 pub(super) async fn propose(sealer: &Sealer, steps: Vec<Step>) -> io::Result<Outcome> {
     let command = Command {
         guards: Vec::new(),
@@ -46,7 +46,7 @@ pub(super) fn pace(bytes: usize, bytes_per_s: u64) -> Duration {
     Duration::from_secs_f64(bytes as f64 / bytes_per_s.max(1) as f64).min(PATIENCE)
 }
 
-/// Shows how far this node is.
+/// Updates the re-encryption progress in the seal status.
 pub(super) fn progress(sealer: &Sealer, key_term: u32, change: impl FnOnce(&mut ResealProgress)) {
     sealer.status.send_modify(|status| {
         let fresh = ResealProgress {

@@ -1,4 +1,4 @@
-//! Writing the keyring anew: with more keys, or under another seal key.
+//! Key rotation and rekey: rewrites the stored keyring with more keys or under a new seal key.
 
 use super::{
     error::SealError,
@@ -19,13 +19,13 @@ use conclave_cluster::{
 use std::sync::Arc;
 use tokio::time::Instant;
 
-/// What the keyring is to be wrapped under.
+/// The seal key for the rewritten keyring.
 enum Wrapping<'a> {
-    /// The seal key that it is wrapped under.
+    /// The current seal key.
     Kept,
-    /// That of this provider.
+    /// This provider's key.
     By(&'a dyn SealProvider),
-    /// One that was dealt in shares, in place of the one with this id and no other.
+    /// A new Shamir seal key, provided that the current key's ID is `replaces`.
     Dealt {
         dealt: &'a DealtKey,
         key: &'a Key,
@@ -34,13 +34,13 @@ enum Wrapping<'a> {
 }
 
 impl Sealer {
-    /// Adds a data key term, returns it, and begins to re-seal in the background.
+    /// Adds a data key, returns its term, and starts re-encryption in the background.
     pub async fn rotate(&self, deadline: Instant) -> Result<u32, SealError> {
         self.rotate_with(Keyring::with_next_term, deadline).await
     }
 
-    /// As [`Self::rotate`], and replaces the other keys too that can be: after those leaked, and once another seal key
-    /// wraps them.
+    /// Like [`Self::rotate`], and also replaces all other replaceable keys. Call it after a leak, once the
+    /// seal key has been replaced.
     pub async fn rotate_after_leak(&self, deadline: Instant) -> Result<u32, SealError> {
         self.rotate_with(Keyring::with_keys_replaced, deadline).await
     }
@@ -55,16 +55,17 @@ impl Sealer {
         Ok(keyring.key_term())
     }
 
-    /// Wraps the keyring under another seal key, which this node's source has to give by its id from
-    /// now on. Other nodes stay unsealed, but need the new key before their next start.
+    /// Wraps the keyring with a new seal key, which this node's source must be able to find by ID from now
+    /// on. Other nodes stay unsealed, but need the new key before their next start.
     pub async fn rekey(&self, provider: &dyn SealProvider, deadline: Instant) -> Result<(), SealError> {
         self.write(deadline, Wrapping::By(provider), Keyring::duplicate)
             .await?;
         Ok(())
     }
 
-    /// Wraps the keyring under a seal key that was dealt in shares, in place of the one that has the id `replaces`. Other nodes
-    /// follow, unless it is `after_leak`: then the keys behind are replaced as well, and only the new shares open them.
+    /// Wraps the keyring with a new Shamir seal key, provided that the current key's ID is `replaces`. Other
+    /// nodes stay unsealed. With `after_leak`, the keyring's keys are replaced too, and other nodes need the
+    /// new shares.
     pub(super) async fn rekey_to_shares(
         &self,
         (dealt, key): (&DealtKey, &Key),
@@ -85,14 +86,15 @@ impl Sealer {
         match written {
             Ok(keyring) if after_leak => self.reseal_under(&keyring),
             Ok(_) => {}
-            // By an earlier try, which was still on its way.
+            // An earlier attempt that was still in flight has stored this key.
             Err(SealError::KeyReplaced) if self.is_wrapped_by(dealt, key).await? => {}
             Err(error) => return Err(error),
         }
         Ok(())
     }
 
-    /// Whether an earlier try put this key in force, of which no majority said so in time. Then this node follows.
+    /// Whether an earlier attempt with an unknown outcome has stored this key. If so, this node loads that
+    /// keyring.
     async fn is_wrapped_by(&self, dealt: &DealtKey, key: &Key) -> Result<bool, SealError> {
         let Found::Keyring(stored) = self.read_place()?.found else {
             return Ok(false);
@@ -107,7 +109,7 @@ impl Sealer {
     }
 
     fn reseal_under(&self, keyring: &Keyring) {
-        // Whoever looks from now on sees that it is not finished.
+        // Mark it unfinished before returning, so that the caller never sees a stale "finished".
         reseal_pass::progress(self, keyring.key_term(), |progress| progress.finished = false);
         self.reseal_asked.notify_one();
     }
@@ -125,8 +127,8 @@ impl Sealer {
             let Found::Keyring(stored) = self.read_place()?.found else {
                 return Err(SealedReason::KeyringGone.into());
             };
-            // Keys that are held need not be opened: so that a node may wrap them anew which has no
-            // longer the key that they are wrapped under.
+            // Use the keys in memory if they are current, so that a node can rekey even if it has lost the
+            // old seal key.
             let mut held = self.held()?;
             if !stored.holds_the_keys_of(&held.keyring) {
                 held = self
@@ -151,7 +153,7 @@ impl Sealer {
                     &*made
                 }
             };
-            // Another wrapping leaves the keys, and so when they were made.
+            // Rewrapping changes no key, so the data key's creation time is retained.
             let has_same_keys = keyring.is_same_as(&held.keyring);
             let data_key_made_ms = has_same_keys.then_some(held.data_key_made_ms);
             let (occupant, before) = (&stored.occupant, &*held.keyring);
@@ -164,7 +166,7 @@ impl Sealer {
                     if !self.cluster.wait_applied(answer.index, deadline).await {
                         return Err(ProposeError::OutcomeUnknown.into());
                     }
-                    // After a leak the keys that this node has open no more of them.
+                    // After a leak rotation, the keys in memory cannot decrypt the new keyring.
                     let is_dealt = matches!(wrapping, Wrapping::Dealt { .. });
                     self.unseal_by(is_dealt.then_some(provider)).await;
                     return Ok(keyring);
@@ -179,14 +181,14 @@ impl Sealer {
         Err(SealError::Contended)
     }
 
-    /// What wraps `keyring`, which was made of the one that is held, as the stored one is wrapped.
+    /// Returns the stored keyring's seal key as a provider for `keyring`, which was derived from `held`.
     fn present_wrapping(
         &self,
         stored: &StoredKeyring,
         held: &Held,
         keyring: &Keyring,
     ) -> Result<Arc<dyn SealProvider>, SealError> {
-        // How shares open it is taken from somebody who holds the keys.
+        // Trust the stored lock only if a holder of the keys wrote it.
         let lock = match stored.share_lock() {
             Some(lock) if stored.is_proven_to(&held.keyring) => Some(lock),
             _ => held.lock.clone(),

@@ -1,11 +1,11 @@
-//! Holds this node's keys, or says why it has none.
+//! [`Sealer`], which holds a node's keyring while it is unsealed, and otherwise the reason why it is sealed.
 //!
-//! A node seals nothing before it read the committed keyring, and uses no other. Which keyring that
-//! is, the cluster decides: several nodes may propose the first one, on the precondition that none
-//! exists, and all of them open the one that was stored ([`super::first_keyring`]). Once there was one, no node ever makes
-//! another; those that hold it keep it if it disappears, and put it back ([`super::keep`]).
+//! A node encrypts only with the committed keyring. Several nodes may propose the first one, on the
+//! precondition that none exists, and all load the one that was stored ([`super::first_keyring`]). No node
+//! ever creates a second one. If the stored keyring is lost, unsealed nodes restore it
+//! ([`super::unseal_loop`]).
 //!
-//! Whoever closes a node by hand finds it closed: neither a reload nor a write of the keyring opens it.
+//! A node that was sealed manually stays sealed across reloads and writes of the keyring.
 
 use super::{
     attempt::{Attempted, Standing},
@@ -37,45 +37,44 @@ use tokio::{
 
 const LOG_TARGET: &str = "conclave::seal::sealer";
 
-/// How a node gets its keys.
+/// The configuration of a [`Sealer`].
 #[derive(Clone)]
 pub struct SealOptions {
     /// Where the seal key is found.
     pub source: Arc<dyn SealSource>,
-    /// How fast a rotation re-seals, in bytes per second. Default 4 MiB.
+    /// The re-encryption rate after a rotation, in bytes per second. Default 4 MiB.
     pub reseal_bytes_per_s: u64,
 }
 
-/// How this node's seal stands. Holds no key material.
+/// A node's seal status. It contains no key material.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct SealStatus {
-    /// Why the node has no keys; `None`: it has them. Only where that is not [awaited](SealedReason::is_awaited) is it
-    /// sealed.
+    /// Why the node has no keys; `None` if it is unsealed. Clients are told "sealed" only if the reason is
+    /// not [awaited](SealedReason::is_awaited).
     pub sealed: Option<SealedReason>,
     /// The id of the seal key that the stored keyring needs, once read.
     pub seal_key_id: Option<String>,
     /// The keyring's id, in hex.
     pub keyring_id: Option<String>,
-    /// The data keys' present term.
+    /// The term of the newest data key.
     pub key_term: Option<u32>,
-    /// Re-sealing after a rotation, as far as this node does it.
+    /// This node's re-encryption progress after a rotation.
     pub reseal: Option<ResealProgress>,
-    /// Something that will keep this node from unsealing at its next start, or that the stored keyring
-    /// is gone.
+    /// Set if this node will not unseal at its next start, or if the stored keyring is lost.
     pub warning: Option<String>,
 }
 
-/// How far re-sealing is.
+/// The progress of re-encryption after a rotation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ResealProgress {
-    /// The term that everything is sealed under afterwards.
+    /// The term that data is re-encrypted to.
     pub key_term: u32,
-    /// Secrets looked at in this pass.
+    /// Secrets scanned in this pass.
     pub secrets_seen: u64,
-    /// Sealed parts that this node replaced.
+    /// Ciphertexts that this node has replaced.
     pub parts_resealed: u64,
-    /// Whether a pass found nothing under an older term. What was on its way meanwhile is looked for
-    /// once more, about a minute later.
+    /// Whether a pass found nothing under an older term. One more pass, about a minute later, catches writes
+    /// that were in flight.
     pub finished: bool,
 }
 
@@ -87,17 +86,18 @@ pub struct Sealer {
     keys: RwLock<Result<Held, SealedReason>>,
     pub(super) status: watch::Sender<SealStatus>,
     pub(super) retry: Arc<Notify>,
-    /// Notified when this node was asked to re-seal.
+    /// Notified when a rotation on this node should start re-encryption.
     pub(super) reseal_asked: Arc<Notify>,
-    /// One attempt to unseal at a time.
+    /// Serializes unseal attempts.
     attempt: tokio::sync::Mutex<()>,
     /// Whether this node has applied all that was committed when it started.
     pub(super) has_caught_up: AtomicBool,
-    /// Whether somebody closed the node, which a key file, or what was under way with shares, would open again at once.
+    /// Set when an operator seals the node, so that the key file or an unseal in flight does not unseal it
+    /// again.
     is_closed: AtomicBool,
-    /// Shares that were entered here.
+    /// Shares that were submitted to this node.
     pub(super) in_hand: Arc<InHand>,
-    /// Who keeps in memory what the keys opened.
+    /// Caches of decrypted data, to be cleared when the node is sealed.
     pub(super) keepers: Mutex<Vec<Weak<dyn KeepsOpened>>>,
 }
 
@@ -114,7 +114,7 @@ impl JobOwner for Sealer {
 impl Sealer {
     /// How long a node waits for a majority.
     pub(super) const PATIENCE: Duration = Duration::from_secs(5);
-    /// How often a write of the keyring is tried again when another node was faster.
+    /// The maximum number of attempts to write the keyring when other nodes' writes conflict.
     pub(super) const WRITE_TRIES: usize = 8;
 
     /// Starts sealed and unseals in the background as soon as the seal key and the keyring allow.
@@ -149,7 +149,7 @@ impl Sealer {
         sealer
     }
 
-    /// The keys, or why there are none.
+    /// Returns the keyring, or why the node is sealed.
     pub fn keyring(&self) -> Result<Arc<Keyring>, SealedReason> {
         match &*self.keys() {
             Ok(held) => Ok(held.keyring.clone()),
@@ -157,18 +157,18 @@ impl Sealer {
         }
     }
 
-    /// The keys, once this node has them: until the deadline it waits for what the cluster stores, which a node that has
-    /// just started may not have yet, and never for a seal key.
+    /// Like [`Self::keyring`], but waits until `deadline` if the node is starting or the keyring has not been
+    /// replicated yet. It never waits for a seal key.
     pub async fn keyring_by(&self, deadline: Instant) -> Result<Arc<Keyring>, SealedReason> {
         let is_awaited = |status: &SealStatus| status.sealed.as_ref().is_some_and(SealedReason::is_awaited);
         let mut status = self.status();
         let settled = status.wait_for(|status| !is_awaited(status));
-        // Where the time is up, the reason says what was waited for.
+        // After a timeout, the returned reason says what the node is waiting for.
         let _ = timeout_at(deadline, settled).await.is_ok();
         self.keyring()
     }
 
-    /// The same, with where they come from.
+    /// Like [`Self::keyring`], with facts about the stored version.
     pub(super) fn held(&self) -> Result<Held, SealedReason> {
         self.keys().clone()
     }
@@ -177,8 +177,8 @@ impl Sealer {
         self.keys.read().unwrap_or_else(|poisoned| poisoned.into_inner())
     }
 
-    /// The keys that were committed up to `index`. For ciphertext under a term that is not known here
-    /// yet: the keyring that has it was committed before.
+    /// Returns the keyring as committed up to `index`. Use it for a ciphertext with an unknown key term: the
+    /// keyring with that term was committed before the ciphertext.
     pub async fn keyring_as_of(&self, index: u64, deadline: Instant) -> Result<Arc<Keyring>, SealedReason> {
         if self.cluster.wait_applied(index, deadline).await {
             self.unseal().await;
@@ -186,7 +186,8 @@ impl Sealer {
         self.keyring()
     }
 
-    /// State time in milliseconds when the newest data key was made. Also a sealed node knows it.
+    /// The state time, in milliseconds, at which the newest data key was created. Available on a sealed node
+    /// too.
     pub fn data_key_made_ms(&self) -> Option<u64> {
         match self.read_place().ok()?.found {
             Found::Keyring(stored) => Some(stored.data_key_made_ms),
@@ -194,28 +195,28 @@ impl Sealer {
         }
     }
 
-    /// How it stands, and a notice of each change.
+    /// Subscribes to the seal status.
     pub fn status(&self) -> watch::Receiver<SealStatus> {
         self.status.subscribe()
     }
 
-    /// Asks for the seal key again and tries to unseal (SIGHUP). Returns at once; the outcome shows in
-    /// [`Self::status`]. A node that is unsealed stays so, and one that was closed too.
+    /// Reloads the seal key and tries to unseal (on SIGHUP). Returns immediately; the outcome appears in
+    /// [`Self::status`]. An unsealed node stays unsealed, and a manually sealed one stays sealed.
     pub fn retry(&self) {
         self.retry.notify_one();
     }
 
-    /// Tries to unseal, also a node that was closed, and waits for the outcome.
+    /// Tries to unseal, even if the node was sealed manually, and waits for the outcome.
     pub async fn retry_and_wait(&self, deadline: Instant) -> Result<(), SealedReason> {
         self.is_closed.store(false, Ordering::Release);
         let _ = timeout_at(deadline, self.unseal()).await;
-        // What hindered it, if anything did, is tried again in the background.
+        // If the attempt failed, the background loop retries it.
         self.retry.notify_one();
         self.keyring().map(drop)
     }
 
-    /// Drops the keys, and all shares that were entered here. Nothing opens the node again by itself: its shares do, or with
-    /// a key file [`Self::retry_and_wait`].
+    /// Seals the node: drops the keys and the submitted shares. It stays sealed until it gets enough shares
+    /// or, with a key file, until [`Self::retry_and_wait`].
     pub async fn close(&self) {
         let _one_at_a_time = self.attempt.lock().await;
         self.in_hand.forget();
@@ -229,17 +230,17 @@ impl Sealer {
         if let Some(reason) = reason {
             self.take_up(Err(reason), None);
         }
-        // Other shares may be needed by now.
+        // Refresh the status, because the stored keyring may need different shares by now.
         self.retry.notify_one();
     }
 
-    /// Opens the node with a key that came together from shares, also one that was closed.
+    /// Unseals with a key that was reconstructed from shares, even if the node was sealed manually.
     pub(super) async fn open_with(&self, key: &dyn SealProvider) {
         self.is_closed.store(false, Ordering::Release);
         self.unseal_by(Some(key)).await;
     }
 
-    /// One attempt to hold the committed keyring.
+    /// Makes one attempt to load the committed keyring.
     ///
     /// Boxed, so that its body is compiled once and not into each operation that may wait for a key.
     #[inline(never)]
@@ -251,14 +252,15 @@ impl Sealer {
         self.unseal_by(None).await
     }
 
-    /// The same with a seal key that no source gives.
+    /// Makes one unseal attempt. `key` overrides the seal source.
     pub(super) async fn unseal_by(&self, key: Option<&dyn SealProvider>) -> Standing {
         let _one_at_a_time = self.attempt.lock().await;
         let is_closed = self.is_closed.load(Ordering::Acquire);
         if is_closed && !self.source.is_held_by_people() {
             return Standing::Settled;
         }
-        // Without a key people still hear which shares are needed.
+        // A manually sealed node still runs the attempt, without a key, so that its status says which shares
+        // are needed.
         let key = key.filter(|_| !is_closed);
         let outcome = self.try_unseal(key).await;
         let Attempted {
@@ -270,7 +272,7 @@ impl Sealer {
         standing
     }
 
-    /// From now on the node has these keys, or none.
+    /// Installs the keys, or seals the node, and publishes the new status.
     fn take_up(&self, keys: Result<Held, SealedReason>, warning: Option<String>) {
         let (before, after) = (self.keyring().err(), keys.as_ref().err().cloned());
         if before != after {
@@ -289,7 +291,7 @@ impl Sealer {
             let id = hex::encode(keyring.id());
             (id, keyring.key_term())
         });
-        // The keys first: whoever hears "unsealed" uses them at once.
+        // Install the keys first, because subscribers use them as soon as they see "unsealed".
         *self.keys.write().unwrap_or_else(|poisoned| poisoned.into_inner()) = keys;
         self.status.send_modify(|status| {
             status.sealed = after;

@@ -1,16 +1,17 @@
-//! The keyring as the cluster stores it: one secret at a fixed place, whose value is sealed under a
-//! key of its own, which in turn the seal wraps.
+//! The stored form of the keyring, and the commands that write it.
 //!
-//! It is written only on the precondition that none exists, or that its sealed revision is the one
-//! that was read; the resulting revision is bound into the ciphertext. So no node can replace
-//! another's keyring, and an old one cannot be put back. It is protected against deletion; what
-//! happens when it is gone all the same stands in [`super::keep`].
+//! The keyring is a secret with a fixed name key. Its value is encrypted with a fresh key, which the seal key
+//! wraps.
 //!
-//! Whoever holds the keys, at whatever generation, has to tell another holder's write, under whichever
-//! seal key, from bytes that somebody without keys wrote: else a node that missed how leaked keys were
-//! replaced would put those back. So each write brings a keyed hash over all of it for each digest key
-//! that there is, and a reader believes the one with its own newest key alone: with keys that leaked
-//! before nobody fools it.
+//! A write has the precondition that no keyring exists, or that its `sealed_revision` is unchanged. The
+//! resulting revision is bound into the ciphertext. So no node can overwrite another's write, and an old
+//! keyring cannot be replayed. The secret is protected against deletion; [`super::unseal_loop`] restores it
+//! if it is lost anyway.
+//!
+//! An unsealed node must be able to tell a genuine write, even one under a seal key that it lacks, from a
+//! forgery. Otherwise a node that missed a leak rotation would restore the leaked keys. So each write carries
+//! *proofs*: one MAC over the whole write per digest key. A reader accepts only the proof with its own newest
+//! digest key, so keys that leaked earlier cannot fool it.
 
 use super::{
     cipher::{self, Binding, KeyringId, Kind},
@@ -33,65 +34,64 @@ use conclave_raft::codec;
 use serde::{Deserialize, Serialize};
 use std::io;
 
-/// The namespace of what is no secret of clients. Nothing but the edge itself writes there.
+/// The namespace of Conclave's own records. Only the API layer writes to it, never a client.
 pub const SYSTEM_NAMESPACE: Token = Token::SYSTEM_NAMESPACE;
 
-/// Where the keyring lies.
+/// The keyring's name key.
 pub const KEYRING_PLACE: Place = Place::KEYRING;
 
-/// What lies at the keyring's place.
+/// The state under the keyring's name key.
 pub struct KeyringPlace {
-    /// The highest number that anything ever had there; `None`: nothing was ever there.
+    /// The highest version number ever used there; `None` if nothing was ever stored.
     pub last_number: Option<Version>,
-    /// What is there now.
+    /// The current content.
     pub found: Found,
 }
 
-/// What lies at the keyring's place now.
+/// What is stored under the keyring's name key.
 pub enum Found {
-    /// Nothing.
+    /// No secret.
     Nothing,
-    /// Something that is no keyring: its value was destroyed, or others than the edge wrote it.
+    /// A secret that is not a keyring: its value was destroyed, or the API layer did not write it.
     NoKeyring(Occupant),
-    /// A keyring, still sealed.
+    /// An encrypted keyring.
     Keyring(Box<StoredKeyring>),
 }
 
-/// The secret that lies at the keyring's place.
+/// The secret that is stored under the keyring's name key.
 #[derive(Clone, Copy)]
 pub struct Occupant {
-    /// Its id.
     pub secret: SecretId,
-    /// The revision of its sealed bytes.
+    /// The revision of the secret's ciphertexts.
     pub sealed_revision: u64,
 }
 
-/// A keyring read from the state, still sealed.
+/// An encrypted keyring, as read from the state.
 pub struct StoredKeyring {
-    /// Its secret.
+    /// The secret that contains it.
     pub occupant: Occupant,
-    /// Its version: each write of the keyring has a number above all before.
+    /// The version number, which increases with each write.
     pub number: Version,
-    /// State time in milliseconds when its newest data key was made.
+    /// The state time, in milliseconds, at which the newest data key was created.
     pub data_key_made_ms: u64,
     value: Sealed,
     digest: ValueDigest,
     envelope: Envelope,
-    /// Where a version's metadata lies: the proof with the newest digest key that there was before this write. The only
-    /// one that builds know which replace no leaked keys.
+    /// The proof with the digest key that was newest before this write, stored as the version's metadata.
+    /// Builds without leak rotation know only this proof.
     proof: Option<Sealed>,
-    /// Where a secret's name lies: the proofs with each digest key.
+    /// One proof per digest key, stored as the secret's name.
     proofs: Vec<ValueDigest>,
 }
 
-/// The stored value. What stands in clear is needed before anything can be opened.
+/// The stored value: the ciphertext, and the unencrypted fields that are needed to decrypt it.
 #[derive(Serialize, Deserialize)]
 pub(super) struct Envelope {
     keyring: KeyringId,
     /// The id of the seal key that wrapped `wrapped_key`.
     seal_key: String,
-    /// The keyring's generation: tells a node whose key file is outdated whether its keys still are
-    /// all there are.
+    /// The keyring's generation. It tells a node with an outdated key file whether its keys in memory are
+    /// still complete.
     generation: u64,
     wrapped_key: Vec<u8>,
     ciphertext: Bytes,
@@ -104,7 +104,7 @@ pub fn seal_key_id_of(value: &Sealed) -> Option<String> {
 }
 
 impl KeyringPlace {
-    /// Reads it from the local state. An error is local damage.
+    /// Reads the local state. An error means local corruption.
     pub fn read(view: &StateView) -> io::Result<Self> {
         let place = view.place(&KEYRING_PLACE)?.unwrap_or_default();
         let buried = place.tombstones.iter().filter_map(|buried| buried.used.highest());
@@ -130,7 +130,7 @@ impl KeyringPlace {
         })
     }
 
-    /// The id of the secret that lies there.
+    /// The ID of the secret that is stored there.
     pub fn secret(&self) -> Option<SecretId> {
         match &self.found {
             Found::Nothing => None,
@@ -141,7 +141,7 @@ impl KeyringPlace {
 }
 
 impl Keyring {
-    /// Whether these are all the keys that the cluster had at that time.
+    /// Whether `view` stores this keyring at this generation.
     pub fn is_stored(&self, view: &StateView) -> io::Result<bool> {
         Ok(match KeyringPlace::read(view)?.found {
             Found::Keyring(stored) => stored.holds_the_keys_of(self),
@@ -179,27 +179,28 @@ impl StoredKeyring {
         }))
     }
 
-    /// The id of the seal key that opens it.
+    /// The ID of the seal key that wraps it.
     pub fn seal_key_id(&self) -> &str {
         &self.envelope.seal_key
     }
 
-    /// How shares open it. `None`: it has another seal.
+    /// Returns the Shamir lock, or `None` if the seal is not a Shamir seal.
     pub fn share_lock(&self) -> Option<ShareLock> {
         ShareLock::read(&self.envelope.seal_key, &self.envelope.wrapped_key)
     }
 
-    /// Whether it holds no more than the given keyring.
+    /// Whether the envelope names the same keyring and generation as `keyring`.
     pub fn holds_the_keys_of(&self, keyring: &Keyring) -> bool {
         self.envelope.keyring == *keyring.id() && self.envelope.generation == keyring.generation()
     }
 
-    /// Whether it holds fewer keys than the given keyring. To be believed of what is proven only.
+    /// Whether the envelope names an earlier generation of `keyring`. Trust this only after
+    /// [`Self::is_proven_to`].
     pub fn is_older_than(&self, keyring: &Keyring) -> bool {
         self.envelope.keyring == *keyring.id() && self.envelope.generation < keyring.generation()
     }
 
-    /// Whether somebody who holds the given keyring, at this or a later generation, wrote it.
+    /// Whether the writer held `keyring` or a later generation of it.
     pub fn is_proven_to(&self, keyring: &Keyring) -> bool {
         let message = proven(&self.occupant, &self.value, &self.digest);
         let first = self
@@ -212,7 +213,7 @@ impl StoredKeyring {
             .any(|(key, mac)| keyring.is_proven(&message, key, mac))
     }
 
-    /// Opens it.
+    /// Decrypts and verifies the keyring.
     pub async fn open(&self, provider: &dyn SealProvider) -> Result<Keyring, SealedReason> {
         let damaged = |error: &dyn std::fmt::Display| SealedReason::Damaged(error.to_string());
         if provider.id() != self.seal_key_id() {
@@ -249,11 +250,11 @@ impl StoredKeyring {
     }
 }
 
-/// When the newest data key was made, where that was before the keyring was last written. It is stored in clear, as the
-/// metadata of the keyring's secret, for a sealed node shows it too. Only a metric depends on it.
+/// The creation time of the newest data key, if that was before the last write of the keyring. It is stored
+/// unencrypted, as the secret's metadata, so that a sealed node can report it. Only a metric uses it.
 #[derive(Serialize, Deserialize)]
 struct DataKeyMade {
-    /// The keyring's generation: with another one, there is a newer key.
+    /// The keyring generation that this applies to. Any other generation has a newer key.
     generation: u64,
     /// State time in milliseconds.
     made_ms: u64,
@@ -267,7 +268,7 @@ impl DataKeyMade {
     }
 }
 
-/// What has no key, where something sealed is expected.
+/// Puts unencrypted bytes in a field that expects a ciphertext.
 fn in_clear(bytes: Bytes) -> Sealed {
     Sealed {
         key_term: 0,
@@ -277,8 +278,8 @@ fn in_clear(bytes: Bytes) -> Sealed {
     }
 }
 
-/// The command that stores a keyring where none is. Refused when there is one. `data_key_made_ms` is given if its
-/// newest data key is not new.
+/// Builds the command that stores a keyring if none exists. Pass `data_key_made_ms` unless the newest data
+/// key is new.
 pub async fn create_command(
     keyring: &Keyring,
     data_key_made_ms: Option<u64>,
@@ -300,8 +301,9 @@ pub async fn create_command(
     ))
 }
 
-/// The command that replaces what is stored. Refused when it was replaced meanwhile. `before`: the keyring from which
-/// this one was made, whose holders have to know that one of them wrote it. `data_key_made_ms` as in [`create_command`].
+/// Builds the command that replaces the stored keyring if it is unchanged. `before` is the keyring that
+/// `keyring` derives from, whose holders must be able to verify the write. For `data_key_made_ms`, see
+/// [`create_command`].
 pub async fn replace_command(
     occupant: &Occupant,
     before: &Keyring,
@@ -316,7 +318,7 @@ pub async fn replace_command(
     let metadata = metadata(keyring, data_key_made_ms);
     let resulting = Occupant {
         secret,
-        // The proofs and the metadata count as well.
+        // Writing the proofs and the metadata also increments the revision.
         sealed_revision: sealed_revision + 2 + u64::from(metadata.is_some()),
     };
     let (put, proofs) = put(before, keyring, provider, resulting).await?;
@@ -324,7 +326,7 @@ pub async fn replace_command(
         secret,
         sealed_revision,
     };
-    // Whatever others set there is set back, protection above all.
+    // Reset any settings that were tampered with, especially the deletion protection.
     let configure = Operation::Configure {
         at: Expected::At(KEYRING_PLACE),
         metadata,
@@ -354,7 +356,8 @@ fn settings() -> SecretSettings {
     }
 }
 
-/// With the proofs that are to lie where a secret's name does: the place is a constant, so there is no name to hide.
+/// Builds the put, and the proofs to store as the secret's name. That field is free, because the keyring has
+/// no name to hide.
 async fn put(
     before: &Keyring,
     keyring: &Keyring,
@@ -411,11 +414,11 @@ async fn put(
     Ok((put, proofs))
 }
 
-/// All or nothing, on one precondition.
+/// Builds an atomic command with one precondition.
 fn command(precondition: Precondition, operations: Vec<Operation>) -> Command {
     let mut preconditions = vec![precondition];
     let steps = operations.into_iter().map(|operation| Step {
-        // The later steps follow the first within the command.
+        // Only the first step carries the precondition.
         preconditions: std::mem::take(&mut preconditions),
         operation,
         audit: None,
@@ -434,7 +437,8 @@ fn binding(secret: SecretId, sealed_revision: u64) -> Binding {
     }
 }
 
-/// What a proof is made over: everything that is stored, and where. The last alone has no fixed length.
+/// The message that a proof covers: the stored value, its secret and its revision. Only the last field has a
+/// variable length.
 fn proven(occupant: &Occupant, value: &Sealed, digest: &ValueDigest) -> Vec<u8> {
     let mut message = Vec::with_capacity(128 + value.ciphertext.len());
     message.extend_from_slice(&occupant.secret.0);
@@ -464,7 +468,7 @@ mod tests {
         KeyFile::load(&path).unwrap()
     }
 
-    /// As the cluster stores it.
+    /// Returns what the cluster would store for this command.
     fn stored(command: Command) -> StoredKeyring {
         let (mut sealed_revision, mut written, mut name) = (0, None, None);
         for step in command.steps {
@@ -535,7 +539,7 @@ mod tests {
         assert_eq!(stored.open(&other).await.err(), Some(expected));
     }
 
-    /// What an earlier build stored opens, and is written as it always was.
+    /// The golden envelope still decrypts, and is encoded unchanged.
     #[tokio::test]
     async fn golden_envelope() {
         use crate::golden::{SECRET, golden, golden_sealed};
@@ -568,7 +572,7 @@ mod tests {
                 nonce: [0; 24],
                 ciphertext: golden("keyring_proof").into(),
             }),
-            // Builds that replace no leaked keys wrote none.
+            // Builds without leak rotation wrote no such proofs.
             proofs: Vec::new(),
         };
         let keyring = stored.open(&KeyFile::load(&path).unwrap()).await.unwrap();
@@ -604,7 +608,7 @@ mod tests {
         assert!(first.is_older_than(&rotated));
         assert!(!second().is_proven_to(&Keyring::generate()));
 
-        // Bytes of somebody without keys: other ones, or right ones where they were not written.
+        // Forgeries: altered bytes, or genuine bytes replayed in a different secret or revision.
         let changed: [fn(&mut StoredKeyring); 5] = [
             |stored| stored.value.ciphertext = [&stored.value.ciphertext[..], b"."].concat().into(),
             |stored| stored.value.nonce[0] ^= 1,
@@ -622,7 +626,8 @@ mod tests {
         }
     }
 
-    /// Else whoever cannot open it would take it for a stranger's, and put the leaked keys back.
+    /// Otherwise a node that cannot decrypt the new keyring would treat it as forged, and restore the leaked
+    /// keys.
     #[tokio::test]
     async fn holders_of_leaked_keys_know_who_replaced_them() {
         let (key, leaked) = (key_file(), Keyring::generate());
@@ -632,12 +637,12 @@ mod tests {
         let second = stored(second.await.unwrap());
         assert!(second.is_proven_to(&leaked) && second.is_proven_to(&keyring));
         assert!(second.open(&key).await.unwrap().is_same_as(&keyring));
-        // Also of a later write, if that is the first that they see.
+        // A later write is verifiable too, in case it is the first that the node sees.
         let third = stored(replaced(&second.occupant, &keyring, &key).await);
         assert!(third.is_proven_to(&keyring) && third.is_proven_to(&leaked));
         assert!(!third.is_older_than(&leaked));
 
-        // With what leaked nobody proves anything to whoever has newer keys.
+        // Leaked keys cannot forge a proof for a node with newer keys.
         let forged = stored(replaced(&third.occupant, &leaked.with_next_term().with_next_term(), &key).await);
         assert!(forged.is_proven_to(&leaked) && !forged.is_proven_to(&keyring));
         assert!(!forged.open(&key).await.unwrap().follows(&keyring));

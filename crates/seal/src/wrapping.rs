@@ -1,4 +1,4 @@
-//! One key under another: XChaCha20-Poly1305, with the nonce in front, bound to what it is for.
+//! Key wrapping with XChaCha20-Poly1305. The output starts with the nonce, and is bound to a context.
 
 use super::{
     cipher::fresh_nonce,

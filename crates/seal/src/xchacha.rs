@@ -1,7 +1,7 @@
-//! XChaCha20-Poly1305: ring's ChaCha20-Poly1305 under a key that follows from the key and most of the nonce.
+//! XChaCha20-Poly1305, built from HChaCha20 and ring's ChaCha20-Poly1305.
 //!
-//! Of a short plaintext ring takes a third of the time that the crate `chacha20poly1305` does where a program is built for
-//! all processors. It wipes no keys, so that is done here.
+//! For short plaintexts, ring takes a third of the time of the `chacha20poly1305` crate in a build for
+//! generic CPUs. ring does not zeroize keys, so this module does.
 
 use super::key::Key;
 use chacha20::{
@@ -12,7 +12,7 @@ use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, Nonce, UnboundKey};
 use std::hint::black_box;
 use zeroize::{Zeroize, Zeroizing};
 
-/// Ciphertext and tag.
+/// Returns the ciphertext followed by the tag.
 pub(super) fn encrypt(key: &Key, nonce: &[u8; 24], associated: &[u8], plaintext: &[u8]) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(plaintext.len() + CHACHA20_POLY1305.tag_len());
     bytes.extend_from_slice(plaintext);
@@ -39,7 +39,7 @@ pub(super) fn decrypt(
     Ok(bytes)
 }
 
-/// Works under the key of one nonce, and leaves none behind.
+/// Runs `work` with the subkey for this nonce, then erases the subkey.
 fn under<T>(key: &Key, nonce: &[u8; 24], work: impl FnOnce(&LessSafeKey, Nonce) -> T) -> T {
     let (for_key, for_nonce) = nonce.split_at(16);
     let mut derived = hchacha::<U10>(key.as_bytes().into(), GenericArray::from_slice(for_key));
@@ -50,7 +50,7 @@ fn under<T>(key: &Key, nonce: &[u8; 24], work: impl FnOnce(&LessSafeKey, Nonce) 
     short_nonce[4..].copy_from_slice(for_nonce);
     let mut cipher = keyed_with(&subkey);
     let result = work(&cipher, Nonce::assume_unique_for_key(short_nonce));
-    // Another key is made by the same steps, and lies wherever this one did.
+    // Repeat the key setup with a zero key, to overwrite the same memory locations.
     cipher = keyed_with(&[0; 32]);
     black_box(&cipher);
     result
@@ -61,7 +61,7 @@ fn keyed_with(key: &[u8; 32]) -> LessSafeKey {
     LessSafeKey::new(UnboundKey::new(&CHACHA20_POLY1305, key).expect("the key has 32 bytes"))
 }
 
-/// It could not be opened: another key, other bytes, or another binding.
+/// Decryption failed: the key, the ciphertext or the associated data is wrong.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("the ciphertext does not open under its key and binding")]
 pub struct CannotOpen;

@@ -1,17 +1,17 @@
-//! How a seal key is to be dealt: into how many shares, and for whom.
+//! A request to generate a Shamir seal key: the number of shares, the threshold and the recipients.
 
 use super::{DealtKey, Share, ShareError, Sharing};
 use crate::{Given, Key, PgpKey};
 
-/// What somebody wants to have dealt.
+/// The parameters for generating and splitting a seal key.
 pub struct Dealing {
     sharing: Sharing,
-    /// One for each share, or none.
+    /// One PGP key per share, or none.
     holders: Vec<PgpKey>,
 }
 
 impl Dealing {
-    /// Whoever asks gets all shares in clear, and hands them out.
+    /// Returns all shares in plaintext to the requester, who distributes them.
     pub fn in_clear(sharing: Sharing) -> Self {
         Self {
             sharing,
@@ -19,7 +19,7 @@ impl Dealing {
         }
     }
 
-    /// Each share is encrypted for the key that has its place.
+    /// Encrypts each share to the PGP key at the same index.
     pub fn encrypted(sharing: Sharing, holders: Vec<PgpKey>) -> Result<Self, ShareError> {
         let (shares, keys) = (sharing.shares(), holders.len());
         if usize::from(shares) != keys {
@@ -28,18 +28,19 @@ impl Dealing {
         Ok(Self { sharing, holders })
     }
 
-    /// Into how many shares.
+    /// The number of shares and the threshold.
     pub fn sharing(&self) -> Sharing {
         self.sharing
     }
 
-    /// Of the PGP keys that they are encrypted for; none: they are given out in clear.
+    /// The fingerprints of the recipients' PGP keys; empty if the shares are returned in plaintext.
     pub fn fingerprints(&self) -> Vec<String> {
         let fingerprints = self.holders.iter().map(PgpKey::fingerprint);
         fingerprints.map(str::to_owned).collect()
     }
 
-    /// Makes a key and deals it. The shares are as they are to be given out before the key is anywhere in force.
+    /// Generates and splits a key. The shares are encrypted here, so that this cannot fail after the key has
+    /// taken effect.
     pub fn deal(&self) -> Result<(DealtKey, Key, Vec<Given<Share>>), ShareError> {
         let (dealt, key, shares) = DealtKey::deal(self.sharing);
         let given = if self.holders.is_empty() {

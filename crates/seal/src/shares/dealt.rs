@@ -1,21 +1,21 @@
-//! A seal key that was dealt in shares, and by what it and they are known. All of this stands in clear beside the stored
-//! keyring, and opens nothing.
+//! The public description of a Shamir seal key: its ID and the digests of its shares. It is stored
+//! unencrypted next to the keyring and contains no key material.
 
 use super::{Share, Sharing, scheme, share::Digest};
 use crate::Key;
 use sha2::{Digest as _, Sha256};
 
-/// A key that was dealt, without the key.
+/// Identifies a Shamir seal key and its shares.
 #[derive(Clone, PartialEq, Eq)]
 pub struct DealtKey {
-    /// Says how it was dealt: `shared-3-of-5-`, and the beginning of a hash of the key.
+    /// For example `shared-3-of-5-`, followed by a truncated hash of the key.
     id: String,
     sharing: Sharing,
     shares: Vec<Digest>,
 }
 
 impl DealtKey {
-    /// Makes a key and deals it.
+    /// Generates a key and splits it into shares.
     pub fn deal(sharing: Sharing) -> (Self, Key, Vec<Share>) {
         let key = Key::random();
         let shares = scheme::split(&key, sharing);
@@ -27,41 +27,43 @@ impl DealtKey {
         (dealt, key, shares)
     }
 
-    /// The one with this id, of whose shares these are the digests.
+    /// Rebuilds the description from a stored ID and share digests.
     pub fn read(id: &str, shares: Vec<Digest>) -> Option<Self> {
         let sharing = sharing_of(id)?;
         let id = id.to_owned();
         (shares.len() == usize::from(sharing.shares())).then_some(Self { id, sharing, shares })
     }
 
-    /// Names it as the seal key of a keyring.
+    /// The seal key's ID.
     pub fn id(&self) -> &str {
         &self.id
     }
 
-    /// How it was dealt.
+    /// The number of shares and the threshold.
     pub fn sharing(&self) -> Sharing {
         self.sharing
     }
 
-    /// By what its shares are known, in their order.
+    /// The digests of the shares, in order.
     pub fn share_digests(&self) -> &[Digest] {
         &self.shares
     }
 
-    /// Whether it is one of its shares.
+    /// Whether the share belongs to this key.
     pub fn has(&self, share: &Share) -> bool {
         self.shares.contains(&share.digest())
     }
 
-    /// What these shares come to, if that is the key: else nothing is ever tried with it.
+    /// Combines shares into the key. Returns `None` if the result does not match the ID, so a wrong key is
+    /// never used.
     pub fn combine(&self, shares: &[Share]) -> Option<Key> {
         let key = scheme::combine(shares);
         (id(&key, self.sharing) == self.id).then_some(key)
     }
 }
 
-/// How the seal key with this id was dealt. `None`: it was not.
+/// Parses the number of shares and the threshold from a seal key's ID. Returns `None` if it is not a Shamir
+/// key.
 pub fn sharing_of(id: &str) -> Option<Sharing> {
     let mut parts = id.strip_prefix("shared-")?.splitn(4, '-');
     let threshold = parts.next()?.parse().ok()?;

@@ -1,22 +1,22 @@
-//! Shares that people enter one after another, each perhaps from elsewhere.
+//! Collects the shares that operators submit one at a time, possibly from different hosts.
 
 use super::{DealtKey, Share, ShareError, Sharing};
 use crate::Key;
 use conclave_types::{name::Uuid, random::random_bytes};
 use std::{mem, net::IpAddr};
 
-/// How far entering shares is.
+/// The progress of collecting shares.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Gathering {
-    /// Names this attempt; empty before the first share where nobody has to begin one.
+    /// Identifies the attempt. For an unseal, it is empty until the first share arrives.
     pub nonce: String,
-    /// How the key was dealt.
+    /// The number of shares and the threshold.
     pub sharing: Sharing,
-    /// Different shares that came in.
+    /// The number of distinct shares submitted.
     pub progress: u8,
 }
 
-/// The right shares of one key that came in.
+/// The valid shares of one key that have been submitted.
 pub struct Entering {
     nonce: String,
     key: DealtKey,
@@ -24,7 +24,7 @@ pub struct Entering {
 }
 
 impl Entering {
-    /// None yet.
+    /// Starts an attempt with no shares.
     pub fn of(key: DealtKey) -> Self {
         Self {
             nonce: nonce(),
@@ -33,17 +33,17 @@ impl Entering {
         }
     }
 
-    /// Whose shares are entered.
+    /// The key whose shares are collected.
     pub fn key(&self) -> &DealtKey {
         &self.key
     }
 
-    /// Names this attempt.
+    /// Identifies the attempt.
     pub fn nonce(&self) -> &str {
         &self.nonce
     }
 
-    /// How far it is.
+    /// Returns the progress.
     pub fn gathering(&self) -> Gathering {
         Gathering {
             nonce: self.nonce.clone(),
@@ -52,7 +52,7 @@ impl Entering {
         }
     }
 
-    /// Goes on only for whoever means this attempt.
+    /// Fails unless `nonce` identifies this attempt.
     pub fn check_nonce(&self, nonce: &str) -> Result<(), ShareError> {
         if nonce == self.nonce {
             return Ok(());
@@ -62,7 +62,7 @@ impl Entering {
         })
     }
 
-    /// Takes a share. With the last that is needed they are the key, and are forgotten.
+    /// Adds a share. At the threshold, returns the key and discards the shares.
     pub fn enter(&mut self, share: Share, from: IpAddr) -> Result<Option<Key>, ShareError> {
         if !self.key.has(&share) {
             return Err(ShareError::WrongShare);
@@ -83,12 +83,12 @@ impl Entering {
         key.map(Some).ok_or(ShareError::WrongShare)
     }
 
-    /// Forgets what came from an address.
+    /// Discards the shares that were submitted from an address.
     pub fn forget_from(&mut self, from: IpAddr) {
         self.entered.retain(|(_, entered_from)| *entered_from != from);
     }
 
-    /// Begins anew, as another attempt.
+    /// Discards all shares and generates a new nonce.
     pub fn restart(&mut self) {
         self.entered.clear();
         self.nonce = nonce();

@@ -1,56 +1,56 @@
-//! Why a share, or what was to be done by shares, does not count.
+//! The error of operations with a Shamir seal.
 
 use crate::{PgpKeyError, SealError, SealedReason};
 
-/// The reasons. Nothing that a share holds is in them.
+/// Why a share or an operation with shares was rejected. It never contains a share.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum ShareError {
-    /// It belongs to another key, or was changed.
+    /// The share belongs to a different key, or was altered.
     #[error("this is no share of the present seal key")]
     WrongShare,
-    /// It was entered before.
+    /// The share was already submitted.
     #[error("this share was entered already")]
     SameShare,
-    /// It is no share.
+    /// The input does not have a share's length.
     #[error("a share has 33 bytes, this has {bytes}")]
     Length { bytes: usize },
-    /// A key cannot be dealt so.
+    /// The number of shares or the threshold is invalid.
     #[error("{0}")]
     Sharing(&'static str),
-    /// Somebody would get none, or there is one for nobody.
+    /// The number of PGP keys differs from the number of shares.
     #[error("there are {shares} shares, and {keys} PGP keys to encrypt them for: one each")]
     Holders { shares: u8, keys: usize },
     /// A share cannot be encrypted.
     #[error("a PGP key cannot be used: {0}")]
     PgpKey(#[from] PgpKeyError),
-    /// What it is for is not what this node gathers shares for now.
+    /// The nonce does not identify the current attempt.
     #[error("the nonce is not the present one, which is {present}")]
     Nonce { present: String },
-    /// Nobody began, or this node was restarted or closed since.
+    /// No attempt was started, or this node has since been restarted or sealed.
     #[error("nothing was begun that this is for")]
     NotBegun,
-    /// One after the other.
+    /// An attempt is already in progress.
     #[error("it was begun already; cancel that first")]
     AlreadyBegun,
-    /// The new shares were given out, and have to come back.
+    /// The new shares were returned and must be verified.
     #[error("the new shares were given out, and have to be verified with the nonce {nonce}")]
     AwaitsVerification { nonce: String },
-    /// No new shares were given out that have to come back.
+    /// No new shares are awaiting verification.
     #[error("there are no new shares to verify")]
     NoVerification,
-    /// Nobody may forget shares that are perhaps in force.
+    /// The rekey cannot be canceled, because the new shares may have taken effect.
     #[error("no majority of nodes said whether the new shares are in force: enter the same ones once more")]
     Uncertain,
-    /// Somebody replaced the seal key at another node.
+    /// The seal key was replaced through another node.
     #[error("the seal key was replaced at another node meanwhile; begin again with its shares")]
     KeyReplaced,
-    /// The cluster has no keys.
+    /// The cluster has no keyring.
     #[error("the cluster is not initialised")]
     NotInitialised,
-    /// It has had keys; nobody makes others.
+    /// The cluster has or had a keyring, and a second one is never created.
     #[error("the cluster is initialised already")]
     AlreadyInitialised,
-    /// No shares open it.
+    /// The node does not have a Shamir seal.
     #[error("this node is opened by a key file, not by shares")]
     NotShared,
     /// The keyring could not be read or written.

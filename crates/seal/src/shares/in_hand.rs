@@ -1,5 +1,5 @@
-//! The shares that a node has in hand, by what they are for. They are in its memory alone: a restart forgets them, and
-//! closing the node does too.
+//! A node's unseal, root token generation and rekey attempts in progress. They exist only in memory, so a
+//! restart or sealing the node discards them.
 
 use super::{
     DealtKey, Gathering, Share, ShareError,
@@ -14,10 +14,10 @@ use std::{
 };
 use zeroize::Zeroizing;
 
-/// How long new shares that are in force are there for whoever did not hear the answer.
+/// How long the new shares can be fetched again after a rekey, in case the response was lost.
 const HEARD_WITHIN: Duration = Duration::from_secs(600);
 
-/// All that a node has in hand.
+/// The attempts in progress, at most one of each kind.
 #[derive(Default)]
 pub struct InHand {
     opening: Mutex<Option<Entering>>,
@@ -25,30 +25,30 @@ pub struct InHand {
     rekey: Mutex<Option<Rekey>>,
 }
 
-/// A root token that is to be made once enough shares agree, and what hides it from whoever enters the last one.
+/// How a generated root token is hidden from the operator who submits the last share.
 #[derive(Clone)]
 pub enum NewRootToken {
-    /// A one-time password, as long as the token is to be.
+    /// With a one-time password of the token's length.
     HiddenBy(Zeroizing<String>),
-    /// It is encrypted for this key.
+    /// By encrypting it to this PGP key.
     EncryptedFor(Arc<PgpKey>),
 }
 
-/// Shares that show that enough of their holders agree.
+/// A root token generation in progress.
 struct Proof {
     entering: Entering,
     to: NewRootToken,
 }
 
 impl InHand {
-    /// Forgets all of it but shares that may be in force and that nobody has.
+    /// Discards all attempts, except a rekey whose new key may have taken effect without confirmation.
     pub fn forget(&self) {
         *lock(&self.opening) = None;
         *lock(&self.proof) = None;
         lock(&self.rekey).take_if(|rekey| rekey.uncertain().is_none());
     }
 
-    /// How far opening the node is, with shares of this key.
+    /// Returns the unseal progress for this key.
     pub fn opening(&self, key: &DealtKey) -> Gathering {
         let opening = lock(&self.opening);
         let entering = opening.as_ref().filter(|entering| entering.key() == key);
@@ -62,7 +62,7 @@ impl InHand {
             })
     }
 
-    /// Takes a share to open the node, whose keyring this key opens now. With the last that is needed they are the key.
+    /// Adds an unseal key for `key`, the current seal key. Returns the reconstructed key at the threshold.
     pub fn open_with(&self, key: &DealtKey, share: Share, from: IpAddr) -> Result<Option<Key>, ShareError> {
         let mut opening = lock(&self.opening);
         opening.take_if(|entering| entering.key() != key);
@@ -70,14 +70,14 @@ impl InHand {
         entering.enter(share, from)
     }
 
-    /// Forgets what came from an address to open the node.
+    /// Discards the unseal keys that were submitted from an address.
     pub fn forget_from(&self, from: IpAddr) {
         if let Some(entering) = &mut *lock(&self.opening) {
             entering.forget_from(from);
         }
     }
 
-    /// Begins to gather a proof.
+    /// Starts a root token generation.
     pub fn begin_proof(&self, key: DealtKey, to: NewRootToken) -> Result<Gathering, ShareError> {
         let mut proof = lock(&self.proof);
         if proof.is_some() {
@@ -89,14 +89,15 @@ impl InHand {
         Ok(gathering)
     }
 
-    /// How far it is, and to what.
+    /// Returns the progress and the request of the root token generation.
     pub fn proof(&self) -> Option<(Gathering, NewRootToken)> {
         let proof = lock(&self.proof);
         let proof = proof.as_ref()?;
         Some((proof.entering.gathering(), proof.to.clone()))
     }
 
-    /// Takes a share for it. With the last that is needed: of which key they are, and to what.
+    /// Adds a share to the root token generation. At the threshold, returns the seal key's ID and the
+    /// request.
     pub fn prove_with(
         &self,
         nonce: &str,
@@ -110,22 +111,23 @@ impl InHand {
         Ok(is_proven.then(|| (entering.key().id().to_owned(), to.clone())))
     }
 
-    /// Ends it.
+    /// Ends the root token generation.
     pub fn end_proof(&self) {
         *lock(&self.proof) = None;
     }
 
-    /// Another key in place of the present one, if that was begun.
+    /// Locks the rekey attempt.
     pub fn rekey(&self) -> MutexGuard<'_, Option<Rekey>> {
         lock(&self.rekey)
     }
 
-    /// If nobody has shares of this key yet: the one before, whose shares people have, and itself.
+    /// If the shares of `key` were never delivered, returns the previous key, whose shares the operators
+    /// have, and the new one.
     pub fn unheard(&self, key: &DealtKey) -> Option<(DealtKey, Arc<NewKey>)> {
         self.rekey().as_ref()?.unheard(key)
     }
 
-    /// The new key of this attempt is in force, and its shares are answered. They are forgotten after a while.
+    /// Marks this rekey as stored and its shares as returned. They are discarded after [`SHARE_RETENTION`].
     pub fn answer_rekey(self: &Arc<Self>, nonce: &str) {
         let is_meant = |rekey: &&mut Rekey| rekey.nonce() == nonce;
         if let Some(rekey) = self.rekey().as_mut().filter(is_meant) {
@@ -140,7 +142,7 @@ impl InHand {
         });
     }
 
-    /// Forgets this attempt.
+    /// Discards the rekey with this nonce.
     pub fn end_rekey(&self, nonce: &str) {
         self.rekey().take_if(|rekey| rekey.nonce() == nonce);
     }

@@ -1,9 +1,9 @@
-//! How a seal key that was dealt opens a stored keyring.
+//! The key hierarchy of a Shamir seal: seal key → holders' key → the key that encrypts the keyring.
 //!
-//! It wraps a key that follows from the keyring itself, and that wraps the one which the keyring is sealed under. So whoever
-//! holds the keyring can wrap it anew, and reads what others wrote, without the seal key: a node needs that for a moment
-//! only, and goes on when another one replaced it. Once the keys that leaked are replaced another one follows from them:
-//! only the seal key opens that.
+//! The holders' key is derived from the keyring itself. So an unsealed node can rewrap the keyring, and read
+//! other nodes' writes, without the seal key. It needs the seal key only while it unseals, and stays unsealed
+//! after a rekey. A leak rotation changes the holders' key, and the new one can be obtained only with the
+//! seal key.
 
 use super::{DealtKey, dealt::sharing_of, share::Digest};
 use crate::{
@@ -15,21 +15,21 @@ use conclave_raft::codec;
 use futures::future::{BoxFuture, FutureExt};
 use serde::{Deserialize, Serialize};
 
-/// What stands beside a keyring that shares open. It holds no key in clear.
+/// The data stored next to a keyring with a Shamir seal. It contains no plaintext key.
 #[derive(Clone)]
 pub struct ShareLock {
     dealt: DealtKey,
-    /// The holders' key, under the one that was dealt.
+    /// The holders' key, wrapped with the seal key.
     holders_key: Vec<u8>,
 }
 
-/// A lock with the key that holders of its keyring have.
+/// A [`ShareLock`] with the unwrapped holders' key.
 pub struct OpenLock {
     lock: ShareLock,
     holders_key: Key,
 }
 
-/// As it is stored, in place of a wrapped key.
+/// The stored form, which goes in the envelope's `wrapped_key`.
 #[derive(Serialize, Deserialize)]
 struct Written {
     shares: Vec<Digest>,
@@ -38,13 +38,13 @@ struct Written {
 }
 
 impl ShareLock {
-    /// A lock for this keyring, which this key opens.
+    /// Wraps the holders' key of `keyring` with the seal key.
     pub fn new(dealt: DealtKey, key: &Key, keyring: &Keyring) -> Self {
         let holders_key = wrap(key, &keyring.holders_key(), &context(&dealt));
         Self { dealt, holders_key }
     }
 
-    /// The lock of a keyring that is wrapped so, under the key with this id. `None`: it has another seal.
+    /// Decodes the lock from the fields of a keyring's envelope. Returns `None` if it is not a Shamir seal.
     pub fn read(seal_key_id: &str, wrapped_key: &[u8]) -> Option<Self> {
         sharing_of(seal_key_id)?;
         let written: Written = codec::decode(wrapped_key).ok()?;
@@ -54,12 +54,12 @@ impl ShareLock {
         })
     }
 
-    /// Whose shares open it.
+    /// The description of the seal key.
     pub fn dealt(&self) -> &DealtKey {
         &self.dealt
     }
 
-    /// Opens it with the key that was dealt.
+    /// Unlocks with the seal key.
     pub fn open(self, key: &Key) -> Result<OpenLock, CannotOpen> {
         let holders_key = unwrap(key, &self.holders_key, &context(&self.dealt))?;
         Ok(OpenLock {
@@ -68,7 +68,7 @@ impl ShareLock {
         })
     }
 
-    /// The same for whoever holds the keyring.
+    /// Unlocks with the holders' key derived from `keyring`.
     pub fn held_with(self, keyring: &Keyring) -> OpenLock {
         OpenLock {
             lock: self,
@@ -77,7 +77,7 @@ impl ShareLock {
     }
 }
 
-/// All that stands in clear: nobody has a lock open that tells other shares apart.
+/// The associated data covers all unencrypted fields, so the share digests cannot be replaced.
 fn context(dealt: &DealtKey) -> Vec<u8> {
     let label: &[u8] = b"conclave holders key under shares 1\0";
     [
@@ -138,7 +138,7 @@ mod tests {
             .wrap(&first, b"context")
             .await
             .unwrap();
-        // At another node, after a rotation.
+        // On another node, after a rotation.
         let rotated = keyring.with_next_term();
         let read = |wrapped: &[u8]| ShareLock::read(lock.dealt().id(), wrapped).unwrap();
         let held = read(&wrapped).held_with(&rotated);
@@ -149,7 +149,7 @@ mod tests {
         let opened = read(&wrapped).open(&key).unwrap();
         assert!(opened.unwrap(&wrapped, b"context").await.unwrap() == second);
         assert!(read(&wrapped).open(&Key::random()).is_err());
-        // With keys that leaked nobody opens what came after them.
+        // Leaked keys do not decrypt later keyrings.
         let after = read(&wrapped).held_with(&rotated.with_keys_replaced());
         let wrapped = after.wrap(&second, b"context").await.unwrap();
         assert!(held.unwrap(&wrapped, b"context").await.is_err());

@@ -1,20 +1,20 @@
-//! The seal by shares: people hold parts of the seal key, and some of them together open a node.
+//! The Shamir seal: the seal key is split into shares (unseal keys), and a threshold of them unseals a node.
 //!
-//! | file       | idea                                                              |
-//! |------------|--------------------------------------------------------------------|
-//! | `share`    | what one person holds                                              |
-//! | `sharing`  | into how many shares a key is dealt, and how many give it          |
-//! | `dealing`  | the same, and for whom                                             |
-//! | `scheme`   | Shamir's scheme: from a key to shares, and back                    |
-//! | `dealt`    | a key that was dealt, and by what its shares are known             |
-//! | `lock`     | how it opens a stored keyring, and who wraps that anew without it  |
-//! | `entering` | shares that come in one after another                              |
-//! | `in_hand`  | what a node has of them at a time: to open it, to prove, to rekey  |
-//! | `rekeying` | another key in place of the present one, step by step              |
-//! | `source`   | that no file gives such a key                                      |
-//! | `error`    | why a share does not count                                         |
+//! | module | purpose |
+//! |---|---|
+//! | `share` | one unseal key |
+//! | `sharing` | the number of shares and the threshold |
+//! | `dealing` | a request to generate and split a key, with PGP recipients |
+//! | `scheme` | Shamir's secret sharing: split and combine |
+//! | `key_info` | a seal key's ID and share digests |
+//! | `lock` | how the seal key wraps the keyring |
+//! | `collector` | collects submitted shares up to the threshold |
+//! | `attempts` | a node's unseal, root token and rekey attempts |
+//! | `rekeying` | the stages of a rekey |
+//! | `source` | the seal source, which has no key |
+//! | `error` | the error type |
 //!
-//! A node has the seal key only for the moment in which it opens the keyring.
+//! A node has the seal key only while it decrypts the keyring.
 
 mod dealing;
 mod dealt;

@@ -1,109 +1,114 @@
-//! Another seal key in place of the present one. So many of the present shares have to come in first. Where it is to be
-//! verified, the new ones are given out and have to come back before they count; else they are given out once they do.
+//! The stages of a rekey, which replaces a Shamir seal key.
 //!
-//! **Nobody is to be left without shares that are in force.** Where no majority says whether the new ones are, this node keeps
-//! them, and opens with the former ones if it was closed. Where they are, whoever did not hear the answer has a while to get it
-//! once more. Either way enough of the former shares have to come in again, with the same nonce.
+//! A threshold of the current shares must be submitted first. With verification, the new shares are returned
+//! and take effect only when a threshold of them is submitted back. Without it, they are returned after they
+//! have taken effect.
+//!
+//! **Operators must never be left without valid shares.** If the outcome of the write is unknown, this node
+//! retains the new shares, and the old ones still unseal it. If the write succeeded, a lost response can be
+//! fetched again for a while. Both cases require a threshold of the old shares again, with the same nonce.
 
 use super::{Dealing, DealtKey, Gathering, Share, ShareError, Sharing, entering::Entering};
 use crate::{Given, Key};
 use std::{mem, net::IpAddr, sync::Arc};
 
-/// What somebody wants in place of the present seal key.
+/// A rekey request.
 pub struct NewRekey {
-    /// How the new key is to be dealt.
+    /// How to split the new key.
     pub dealing: Dealing,
-    /// When it counts, and for what.
+    /// When the new key takes effect.
     pub replacing: Replacing,
 }
 
-/// How a new seal key takes the place of the present one.
+/// When and how a new seal key replaces the current one.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Replacing {
-    /// At once, before anybody has its shares.
+    /// Immediately, before its shares are returned.
     AtOnce,
-    /// Once enough of its shares came back.
+    /// After a threshold of its shares has been submitted back.
     OnceVerified,
-    /// The same, and the keys behind are replaced as well: the present shares may be known to others, and a copy of the keyring
-    /// too. Every other node closes until the new shares open it, so that people must have these first.
+    /// After verification, and the keyring's keys are replaced too, because the old shares and a copy of the
+    /// keyring may have leaked. All other nodes seal until they get the new shares, so verification is
+    /// mandatory.
     AfterLeak,
 }
 
-/// How far a node is with it.
+/// The status of a rekey.
 pub struct Rekeying {
-    /// Names this attempt.
+    /// Identifies the attempt.
     pub nonce: String,
-    /// How the new key is to be dealt.
+    /// The new key's number of shares and threshold.
     pub wanted: Sharing,
-    /// Shares of the present key that are needed.
+    /// The number of current shares required.
     pub required: u8,
-    /// Those that came in.
+    /// The number of current shares submitted.
     pub progress: u8,
-    /// Whether the new ones have to come back.
+    /// Whether verification is required.
     pub is_verified: bool,
-    /// How many did, once they were given out.
+    /// The verification progress, once the new shares have been returned.
     pub verifying: Option<Gathering>,
-    /// Of the PGP keys that the new shares are encrypted for; none: they are given out in clear.
+    /// The fingerprints of the recipients' PGP keys; empty if the shares are returned in plaintext.
     pub fingerprints: Vec<String>,
 }
 
-/// What entering a share of the present key came to.
+/// The result of submitting a share of the current key.
 pub enum Rekeyed {
-    /// More are needed.
+    /// More shares are needed.
     Progress(Rekeying),
     /// The shares of the new key.
     Dealt {
         shares: Arc<Vec<Given<Share>>>,
-        /// By which they have to come back; `None`: they are in force.
+        /// The nonce for verifying the new shares; `None` if they have already taken effect.
         verification_nonce: Option<String>,
     },
 }
 
-/// What entering a share of the new key came to.
+/// The result of submitting a share of the new key.
 pub enum Verified {
-    /// More are needed.
+    /// More shares are needed.
     Progress(Gathering),
-    /// The new key has taken the place of the other one.
+    /// The new key has replaced the old one.
     InForce,
 }
 
-/// What a node has in hand of it.
+/// A rekey attempt in progress.
 pub struct Rekey {
     wanted: NewRekey,
     present: Entering,
     stage: Stage,
-    /// Whether enough verified shares came back once, so that their key may be in force.
+    /// Whether verification has reached the threshold at least once, so that the new key may have been
+    /// stored.
     is_tried: bool,
 }
 
 enum Stage {
-    /// The present shares come in.
+    /// Collecting shares of the current key.
     Begun,
-    /// The new ones were given out, and come back.
+    /// The new shares were returned, and are being collected for verification.
     Verifying(Entering),
-    /// The new key may be in force, and nobody has its shares.
+    /// The new key may have been stored, but its shares have not been returned.
     Storing(Arc<NewKey>),
-    /// It is in force, and its shares were answered. Perhaps nobody heard that.
+    /// The new key is stored and its shares were returned, but the response may have been lost.
     Answered(Arc<NewKey>),
 }
 
-/// A key that is to take the place of another.
+/// A new seal key with its shares.
 pub struct NewKey {
     pub dealt: DealtKey,
     pub key: Key,
     shares: Arc<Vec<Given<Share>>>,
 }
 
-/// What follows from the last share of the present key.
+/// What to do after a share of the current key was submitted.
 pub enum Next {
-    /// Its caller is told.
+    /// Return this to the caller.
     Tell(Rekeyed),
-    /// It has to be put in force first.
+    /// Store the new key before responding.
     Store(Arc<NewKey>),
 }
 
 impl Rekey {
-    /// Begins with none of the present key's shares.
+    /// Starts an attempt with no shares.
     pub fn new(wanted: NewRekey, present: DealtKey) -> Self {
         Self {
             wanted,
@@ -113,7 +118,7 @@ impl Rekey {
         }
     }
 
-    /// How far it is.
+    /// Returns the status.
     pub fn standing(&self) -> Rekeying {
         let Gathering {
             nonce,
@@ -134,7 +139,7 @@ impl Rekey {
         }
     }
 
-    /// Names this attempt.
+    /// Identifies the attempt.
     pub fn nonce(&self) -> &str {
         self.present.nonce()
     }
@@ -144,12 +149,13 @@ impl Rekey {
         self.present.key().id()
     }
 
-    /// Whether the keys behind are to be replaced too.
+    /// Whether the keyring's keys are replaced too.
     pub fn is_after_leak(&self) -> bool {
         self.wanted.replacing == Replacing::AfterLeak
     }
 
-    /// The id of a key that may be in force, without anybody having heard so. Nobody may forget it.
+    /// The ID of a new key that may have been stored without confirmation. While there is one, the attempt
+    /// must not be discarded.
     pub fn uncertain(&self) -> Option<&str> {
         match &self.stage {
             Stage::Storing(new) => Some(new.dealt.id()),
@@ -158,12 +164,13 @@ impl Rekey {
         }
     }
 
-    /// Enough verified shares came back, and their key is put in force.
+    /// Records that verification succeeded and the new key is about to be stored.
     pub fn try_verified(&mut self) {
         self.is_tried = true;
     }
 
-    /// If nobody has shares of this key: the one before, whose shares people have, and itself.
+    /// If the shares of `key` were never delivered, returns the previous key, whose shares the operators
+    /// have, and the new one.
     pub fn unheard(&self, key: &DealtKey) -> Option<(DealtKey, Arc<NewKey>)> {
         match &self.stage {
             Stage::Storing(new) if new.dealt == *key => Some((self.present.key().clone(), new.clone())),
@@ -171,12 +178,12 @@ impl Rekey {
         }
     }
 
-    /// Whether it was done, and is there only for whoever did not hear the answer.
+    /// Whether the rekey is complete, and retained only in case the response was lost.
     pub fn is_over(&self) -> bool {
         matches!(self.stage, Stage::Answered(_))
     }
 
-    /// Its shares are in force, and are answered now.
+    /// Records that the new key is stored and its shares are being returned.
     pub fn answer(&mut self) {
         self.stage = match mem::replace(&mut self.stage, Stage::Begun) {
             Stage::Storing(new) => Stage::Answered(new),
@@ -184,7 +191,7 @@ impl Rekey {
         };
     }
 
-    /// Takes a share of the present key, or of the former one where the new one is in force.
+    /// Adds a share of the key that is being, or has just been, replaced.
     pub fn enter(&mut self, nonce: &str, share: Share, from: IpAddr) -> Result<Next, ShareError> {
         if let Stage::Verifying(verifying) = &self.stage {
             return Err(ShareError::AwaitsVerification {
@@ -213,7 +220,7 @@ impl Rekey {
         }))
     }
 
-    /// The shares that come back.
+    /// Returns the collector of the new shares, during verification.
     pub fn verifying(&mut self) -> Result<&mut Entering, ShareError> {
         match &mut self.stage {
             Stage::Verifying(entering) => Ok(entering),
@@ -229,7 +236,7 @@ impl NewKey {
         Ok(Self { dealt, key, shares })
     }
 
-    /// The answer once it is in force.
+    /// The response once the key is stored.
     pub fn given_out(&self) -> Rekeyed {
         Rekeyed::Dealt {
             shares: self.shares.clone(),

@@ -1,15 +1,16 @@
-//! Shamir's scheme over GF(2^8), for each byte of a key by itself, with the field and the form of Vault's shares.
+//! Shamir's secret sharing over GF(2^8), byte by byte, with the same field and share format as Vault.
 //!
-//! A byte of the key is the value at 0 of a polynomial whose other coefficients are random, all 256 values alike; a share is
-//! its value at the share's number. So any `threshold` shares give the key, and fewer fit every key equally well.
+//! Each byte of the key is the value at 0 of a polynomial whose other coefficients are uniformly random. A
+//! share is the polynomial's value at the share's number. Any `threshold` shares determine the key, and fewer
+//! reveal nothing about it.
 //!
-//! No secret byte decides about a branch or a place in memory, so that the time says nothing of it.
+//! The code is constant-time: no branch or memory access depends on a secret byte.
 
 use super::{Share, Sharing};
 use crate::Key;
 use zeroize::Zeroizing;
 
-/// Deals a key.
+/// Splits a key into shares.
 pub fn split(key: &Key, sharing: Sharing) -> Vec<Share> {
     let coefficients: Vec<Key> = (1..sharing.threshold()).map(|_| Key::random()).collect();
     split_by(key, &coefficients, sharing.shares())
@@ -29,7 +30,8 @@ fn split_by(key: &Key, coefficients: &[Key], shares: u8) -> Vec<Share> {
     (1..=shares).map(share).collect()
 }
 
-/// What so many shares come to: the key, if they are as many of its shares as are needed. No two may have one number.
+/// Interpolates the shares at 0. The result is the key if there are at least `threshold` valid shares. Their
+/// numbers must be distinct.
 pub fn combine(shares: &[Share]) -> Key {
     let mut key = Zeroizing::new([0; 32]);
     for share in shares {
@@ -113,7 +115,7 @@ mod tests {
             prop_assert!(combine(&some) == *key);
         }
 
-        /// Fewer say nothing: whatever key somebody guesses, there is a polynomial by which it has the same shares.
+        /// Fewer shares reveal nothing: for any guessed key, some polynomial produces the same shares.
         #[test]
         fn fewer_shares_fit_every_key(
             polynomial in prop::collection::vec(any::<[u8; 32]>(), 2..=8),
@@ -125,7 +127,8 @@ mod tests {
             prop_assume!(*key.as_bytes() != guessed);
             let needs_no_more = *polynomial.last().unwrap().as_bytes() == [0; 32];
             prop_assert_eq!(combine(&known) == *key, needs_no_more);
-            // One more point, at 0, is what the guess says; the polynomial through all of them is found at the next number.
+            // Add the guess as the point at 0, and evaluate the polynomial through all points at the next
+            // number.
             let next = polynomial.len() as u8;
             let missing = through(&known, &guessed, next);
             let mut all = known;

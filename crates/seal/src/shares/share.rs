@@ -1,4 +1,4 @@
-//! What one person holds of a seal key: a point of Shamir's scheme, written as Vault writes it.
+//! One Shamir share of a seal key (an unseal key), in Vault's format.
 
 use super::ShareError;
 use base64::{Engine as _, engine::general_purpose::STANDARD};
@@ -6,21 +6,21 @@ use sha2::{Digest as _, Sha256};
 use std::fmt::Write;
 use zeroize::Zeroizing;
 
-/// The beginning of a hash of a share.
+/// A truncated hash of a share.
 pub type Digest = [u8; 8];
 
-/// A share of a seal key. It is wiped when dropped, and cannot be printed. In a place of its own, so that lists of shares that
-/// grow leave no copies.
+/// A share of a seal key. It is zeroized on drop and cannot be printed. It is boxed, so that a growing list
+/// of shares leaves no copies.
 pub struct Share(Box<Zeroizing<[u8; Self::BYTES]>>);
 
 impl Share {
-    /// Bytes of a share: as many as the key has, and its number.
+    /// The size of a share: 32 bytes and the share's number.
     pub const BYTES: usize = KEY_BYTES + 1;
 
-    /// Takes what somebody kept.
+    /// Reads a share from its bytes.
     ///
     /// # Errors
-    /// It has another length.
+    /// The length is wrong.
     pub fn read(bytes: &[u8]) -> Result<Self, ShareError> {
         if bytes.len() != Self::BYTES {
             return Err(ShareError::Length { bytes: bytes.len() });
@@ -47,14 +47,14 @@ impl Share {
         Self(share)
     }
 
-    /// What its holder keeps.
+    /// The share's bytes, with its number last.
     pub fn as_bytes(&self) -> &[u8; Self::BYTES] {
         &self.0
     }
 
-    /// The same in hexadecimal digits.
+    /// The share in hexadecimal.
     pub fn to_digits(&self) -> Zeroizing<String> {
-        // Grown later it would leave copies.
+        // Reserve enough up front, because reallocation would leave copies.
         let mut digits = Zeroizing::new(String::with_capacity(2 * Self::BYTES));
         for byte in self.as_bytes() {
             write!(digits, "{byte:02x}").expect("writing to a string never fails");
@@ -62,17 +62,17 @@ impl Share {
         digits
     }
 
-    /// Which one it is.
+    /// The x coordinate.
     pub(super) fn number(&self) -> u8 {
         self.0[KEY_BYTES]
     }
 
-    /// A byte for each of the key's.
+    /// The y coordinates, one per byte of the key.
     pub(super) fn value(&self) -> &[u8] {
         &self.0[..KEY_BYTES]
     }
 
-    /// By which it is known. It has 64 bits of a hash of 256 random ones: of no use to find it.
+    /// Identifies the share. 64 bits of a hash of 256 random bits are useless for recovering it.
     pub(super) fn digest(&self) -> Digest {
         let hash = Sha256::new_with_prefix(b"conclave seal share 1\0").chain_update(self.as_bytes());
         let mut digest = Digest::default();

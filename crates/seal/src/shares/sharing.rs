@@ -1,9 +1,9 @@
-//! Into how many shares a seal key is dealt, and how many of them give it.
+//! The parameters of a Shamir split: the number of shares and the threshold.
 
 use super::ShareError;
 use std::fmt;
 
-/// So many shares, of which so many are needed. Shown as `3 of 5`.
+/// A number of shares and a threshold, displayed as `3 of 5`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Sharing {
     shares: u8,
@@ -11,7 +11,7 @@ pub struct Sharing {
 }
 
 impl Sharing {
-    /// Checks what somebody wants.
+    /// Validates the parameters.
     pub fn new(shares: u64, threshold: u64) -> Result<Self, ShareError> {
         let reason = match (shares, threshold) {
             (0, _) => "there must be one share at least",
@@ -27,12 +27,12 @@ impl Sharing {
         Err(ShareError::Sharing(reason))
     }
 
-    /// How many there are.
+    /// The total number of shares.
     pub fn shares(self) -> u8 {
         self.shares
     }
 
-    /// How many of them give the key.
+    /// The number of shares needed to reconstruct the key.
     pub fn threshold(self) -> u8 {
         self.threshold
     }

@@ -1,10 +1,10 @@
-//! Where a node finds a seal key that people hold: nowhere, until they enter their shares.
+//! The [`SealSource`] of a node with a Shamir seal.
 
 use super::dealt::sharing_of;
 use crate::{SealProvider, SealSource, SealedReason};
 use std::sync::Arc;
 
-/// The source of a node that only shares open.
+/// A seal source that never returns a key, because operators must submit shares.
 pub struct HeldByPeople;
 
 impl SealSource for HeldByPeople {
