@@ -1,20 +1,22 @@
-//! Why a certificate is refused, where the library's own words do not tell what to do about it.
+//! Actionable error messages for rejected certificates, for the cases in which rustls does not say how to fix
+//! the problem.
 
 use rustls::{CertificateError, Error as TlsError, OtherError};
 use rustls_pki_types::CertificateDer;
 use std::{io, sync::Arc};
 use x509_parser::prelude::{FromDer, X509Certificate, X509Version};
 
-/// What is wrong with a certificate, and how to come by a better one.
+/// A defect of a certificate. The message says how to issue a usable one.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum CertificateFlaw {
-    /// As `openssl x509 -req` of OpenSSL 3.0 makes them without an extension.
+    /// An X.509 version 1 certificate, which `openssl x509 -req` in OpenSSL 3.0 creates if it is given no
+    /// extension.
     #[error(
         "the certificate is of X.509 version 1, which cannot be used; issue it with an extension, which makes it \
          version 3 (openssl x509 -req … -extfile FILE, with a subjectAltName in FILE)"
     )]
     OldVersion,
-    /// Its extended key usage names one use alone.
+    /// The extended key usage allows only one of server and client authentication.
     #[error(
         "the certificate is not for both servers and clients, and a node is both; issue it with extendedKeyUsage \
          serverAuth and clientAuth"
@@ -23,7 +25,7 @@ pub enum CertificateFlaw {
 }
 
 impl CertificateFlaw {
-    /// Whether a certificate is of a version that is refused everywhere.
+    /// Returns [`Self::OldVersion`] if the certificate is not X.509 version 3.
     pub fn of_version(certificate: &[u8]) -> Option<Self> {
         let (_, certificate) = X509Certificate::from_der(certificate).ok()?;
         (certificate.version() != X509Version::V3).then_some(Self::OldVersion)
@@ -36,12 +38,12 @@ impl From<CertificateFlaw> for TlsError {
     }
 }
 
-/// Why a certificate was refused: the library's error, or ours where that says more.
+/// Replaces the rustls error for a rejected certificate with a more specific one, if there is one.
 pub fn explained(certificate: &CertificateDer<'_>, error: TlsError) -> TlsError {
     CertificateFlaw::of_version(certificate).map_or(error, Into::into)
 }
 
-/// What to say of a refused certificate. The library shows what others say of one as a program writes it.
+/// Formats a TLS error for users. rustls would print a custom verifier's error in `Debug` form.
 pub fn tls_error_in_words(error: &TlsError) -> String {
     match error {
         TlsError::InvalidCertificate(CertificateError::Other(OtherError(reason))) => reason.to_string(),
@@ -50,7 +52,7 @@ pub fn tls_error_in_words(error: &TlsError) -> String {
     }
 }
 
-/// The same of a connection that broke off, for whatever reason.
+/// Formats a connection error for users, with [`tls_error_in_words`] if it wraps a TLS error.
 pub fn error_in_words(error: &io::Error) -> String {
     let refused = error.get_ref().and_then(|inner| inner.downcast_ref());
     refused.map_or_else(|| error.to_string(), tls_error_in_words)

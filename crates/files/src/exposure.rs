@@ -1,24 +1,24 @@
-//! Who may read a file that holds a key: one rule for check, start and reload.
+//! The file permission check for private keys, shared by `config check`, startup and reload.
 //!
-//! Its owner, and the group that root gave it to: certbot leaves renewed keys readable by a group, and Kubernetes gives
-//! a volume to the pod's group (`fsGroup`) so that a process which is not root can read it at all. Whoever else may read
-//! it makes it no key.
+//! A key file may be readable by its owner and, if root owns it, by its group. certbot leaves renewed keys
+//! group-readable, and Kubernetes assigns a volume to the pod's group (`fsGroup`) so that a non-root process
+//! can read it. A key with any wider access is rejected.
 
 use std::{fs::Metadata, os::unix::fs::MetadataExt};
 
-/// Whom a file lets in besides its owner.
+/// Who has access to a file besides its owner.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Exposure {
-    /// Nobody.
+    /// Only the owner has access.
     None,
-    /// A group that may read it, as root wanted it: worth a warning.
+    /// Root owns the file and its group can read it. The key is used, with a warning.
     ToGroupOfRoot,
-    /// Others, or somebody who may change it: it is not used.
+    /// Any wider access. The key is rejected.
     ToOthers,
 }
 
 impl Exposure {
-    /// By the owner and the mode of a file.
+    /// Classifies a file by its owner and mode.
     pub fn of(file: &Metadata) -> Self {
         Self::judge(file.mode(), file.uid())
     }

@@ -1,5 +1,7 @@
-//! Files as people save them: with a byte-order mark, in UTF-16, with any line ends or none at the end, joined from
-//! several. The rule is that each is read like its plain form, or refused with file, line and cause.
+//! Tolerant readers for PEM and text files.
+//!
+//! Files may have a byte-order mark, be in UTF-16, use any line endings, lack the final newline, or be
+//! concatenated. Each is either read like its plain form or rejected with file, line and cause.
 //!
 //! May depend on no other Conclave crate. `conclave-raft` uses it, so it must not depend on a cipher.
 
@@ -17,14 +19,13 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// Why a file cannot be used.
+/// An error in a file, with its path and line.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub struct FileFault {
-    /// The file.
     pub path: PathBuf,
-    /// 1-based; `None` where it is about the whole file.
+    /// 1-based; `None` if the error concerns the whole file.
     pub line: Option<usize>,
-    /// What is wrong, and what to do. It quotes nothing of the file.
+    /// What is wrong and how to fix it. Never quotes the file, which may contain secrets.
     pub reason: String,
 }
 
@@ -38,18 +39,18 @@ impl fmt::Display for FileFault {
     }
 }
 
-/// What is wrong with the content of a file.
+/// An error in a text, without a path.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("{}{reason}", line.map_or_else(String::new, |line| format!("line {line}: ")))]
 pub struct Fault {
-    /// 1-based; `None` where it is about the whole content.
+    /// 1-based; `None` if the error concerns the whole text.
     pub line: Option<usize>,
-    /// What is wrong, and what to do.
+    /// What is wrong and how to fix it.
     pub reason: String,
 }
 
 impl Fault {
-    /// One that is about a line.
+    /// Creates an error for one line.
     pub fn at(line: usize, reason: impl Into<String>) -> Self {
         Self {
             line: Some(line),
@@ -57,7 +58,7 @@ impl Fault {
         }
     }
 
-    /// One that is about the whole content.
+    /// Creates an error for the whole text.
     pub fn of_all(reason: impl Into<String>) -> Self {
         Self {
             line: None,
@@ -65,7 +66,7 @@ impl Fault {
         }
     }
 
-    /// The same, of a file.
+    /// Attaches the file's path.
     pub fn of(self, path: &Path) -> FileFault {
         FileFault {
             path: path.to_owned(),
@@ -75,7 +76,7 @@ impl Fault {
     }
 }
 
-/// All bytes of a file, which must not have more than `limit_bytes`. It may be a pipe.
+/// Reads a file or pipe of at most `limit_bytes`.
 fn read_bytes(path: &Path, limit_bytes: u64) -> Result<Vec<u8>, FileFault> {
     let unreadable = |error: io::Error| Fault::of_all(error.to_string()).of(path);
     let mut bytes = Vec::new();
@@ -92,7 +93,7 @@ fn read_bytes(path: &Path, limit_bytes: u64) -> Result<Vec<u8>, FileFault> {
 /// The 1-based line of the byte at `offset`.
 fn line_at(bytes: &[u8], offset: usize) -> usize {
     let before = &bytes[..offset.min(bytes.len())];
-    // Files of old programs end their lines with a carriage return alone.
+    // A carriage return alone also ends a line (classic Mac OS).
     let ends = before.iter().enumerate().filter(|(position, byte)| {
         **byte == b'\n' || (**byte == b'\r' && bytes.get(position + 1) != Some(&b'\n'))
     });

@@ -1,8 +1,8 @@
-//! PEM (RFC 7468) as people save and join it. No block of a file is left out without a word: `cat` puts two files
-//! together whose first has no final line end, editors put a byte-order mark before one, or save it in UTF-16.
+//! A tolerant PEM parser (RFC 7468) that never drops a block silently.
 //!
-//! A block begins at the start of a line, after white space, or right behind the end of another. Whatever stands
-//! between blocks is text, in any encoding; so is a block with `#` before each of its lines.
+//! It handles files that were concatenated without a final newline, have a byte-order mark, or are in UTF-16.
+//! A block begins at the start of a line, after white space, or directly after the end of another block.
+//! Anything between blocks is ignored, in any encoding, as is a block that is commented out with `#`.
 
 use super::{Fault, FileFault, line_at, read_bytes, text};
 use rustls_pki_types::{
@@ -11,26 +11,26 @@ use rustls_pki_types::{
 };
 use std::{borrow::Cow, path::Path};
 
-/// The most bytes of a file: lists of revoked certificates have been seen with more than 100 MB.
+/// The maximum file size. Real CRLs can exceed 100 MB.
 const FILE_LIMIT_BYTES: u64 = 256 << 20;
 
-/// What a file gave.
+/// The result of reading a PEM file, with warnings.
 pub struct Found<T> {
-    /// What was wanted of it.
+    /// The certificates or key that were read.
     pub wanted: T,
-    /// What was left out beside that: each with its line, and what to do.
+    /// One warning for each block that was skipped.
     pub left_out: Vec<FileFault>,
 }
 
-/// All certificates of a file, at least one.
+/// Reads all certificates in a file. There must be at least one.
 ///
 /// # Errors
-/// Names the file, the line where there is one, and the cause.
+/// The error names the file, the line if there is one, and the cause.
 pub fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, FileFault> {
     certificates_and_rest(path).map(|found| found.wanted)
 }
 
-/// The same, and what stands beside them that may have been meant as one.
+/// Like [`certificates`], and also reports skipped blocks that may have been meant as certificates.
 ///
 /// # Errors
 /// As [`certificates`].
@@ -38,15 +38,15 @@ pub fn certificates_and_rest(path: &Path) -> Result<Found<Vec<CertificateDer<'st
     read(path, certificates_in).map(|(wanted, left_out)| Found::of(path, wanted, left_out))
 }
 
-/// The first private key of a file.
+/// Reads the first usable private key in a file.
 ///
 /// # Errors
-/// As [`certificates`]; also where only somebody's pass phrase would open it.
+/// As [`certificates`], and also if the key is encrypted with a passphrase.
 pub fn private_key(path: &Path) -> Result<PrivateKeyDer<'static>, FileFault> {
     private_key_and_rest(path).map(|found| found.wanted)
 }
 
-/// The same, and what is damaged behind it.
+/// Like [`private_key`], and also reports corrupt blocks after the key.
 ///
 /// # Errors
 /// As [`private_key`].
@@ -54,7 +54,7 @@ pub fn private_key_and_rest(path: &Path) -> Result<Found<PrivateKeyDer<'static>>
     read(path, private_key_in).map(|(wanted, left_out)| Found::of(path, wanted, left_out))
 }
 
-/// All lists of revoked certificates of a file, at least one; or one by DER, as authorities publish them.
+/// Reads all PEM CRLs in a file (at least one), or a single DER CRL, which is how CAs publish them.
 ///
 /// # Errors
 /// As [`certificates`].
@@ -98,7 +98,7 @@ fn certificates_in(bytes: &[u8]) -> Result<(Vec<CertificateDer<'static>>, Vec<Fa
     let blocks = blocks(&pem, &mut left_out)?;
     for block in &blocks {
         match block.label {
-            // As OpenSSL wrote it once.
+            // `X509 CERTIFICATE` is OpenSSL's legacy label.
             "CERTIFICATE" | "X509 CERTIFICATE" => found.push(block.decode("CERTIFICATE")?.1.into()),
             "TRUSTED CERTIFICATE" => left_out.push(block.fault(
                 "a TRUSTED CERTIFICATE is left out, for it has rules of OpenSSL's own; \
@@ -118,7 +118,7 @@ fn certificates_in(bytes: &[u8]) -> Result<(Vec<CertificateDer<'static>>, Vec<Fa
     }
 }
 
-/// Whatever follows the first key that can be used cannot spoil it.
+/// Errors after the first usable key are only warnings.
 fn private_key_in(bytes: &[u8]) -> Result<(PrivateKeyDer<'static>, Vec<Fault>), Fault> {
     const PASS_PHRASE: &str = "the private key is encrypted with a pass phrase, which nobody types in when a program \
                                starts; write it without one: openssl pkey -in FILE -out NEW";
@@ -157,7 +157,7 @@ fn private_key_in(bytes: &[u8]) -> Result<(PrivateKeyDer<'static>, Vec<Fault>), 
     Err(unusable.unwrap_or_else(|| nothing_found(&others, "private key")))
 }
 
-/// What is wrong with what follows a good key.
+/// Returns a warning if a part that follows the usable key is corrupt.
 fn damaged_key(part: Result<Part<'_>, Fault>) -> Option<Fault> {
     let fault = match part {
         Ok(Part::Block(block)) if block.label.ends_with("PRIVATE KEY") && !block.has_encrypted_content() => {
@@ -203,9 +203,10 @@ fn nothing_found(blocks: &[Block<'_>], wanted: &str) -> Fault {
     Fault::of_all(format!("holds no {wanted}{instead}"))
 }
 
-/// The file as PEM, in an encoding that has ASCII in it; `converter` is the command that makes PEM of binary data.
+/// Converts UTF-16 to UTF-8 and rejects DER. `converter` is the command that the error suggests for
+/// converting DER to PEM.
 fn as_pem<'a>(bytes: &'a [u8], converter: &str) -> Result<Cow<'a, [u8]>, Fault> {
-    // It has more bytes than its first length has room for.
+    // A DER sequence with a long-form length, which is not valid UTF-8.
     if let [DER_SEQUENCE, 0x80..=0xff, ..] = bytes {
         return Err(Fault::of_all(format!(
             "is binary, not PEM; write it as PEM: {converter} -in FILE -out NEW (of PKCS #12: openssl pkcs12 -nodes)"
@@ -224,14 +225,14 @@ fn without_zero_bytes(pem: Cow<'_, [u8]>) -> Result<Cow<'_, [u8]>, Fault> {
     Ok(pem)
 }
 
-/// The first byte of what is binary here: a sequence of ASN.1.
+/// The first byte of a DER file: the ASN.1 SEQUENCE tag.
 const DER_SEQUENCE: u8 = 0x30;
 const BEGIN: &[u8] = b"-----BEGIN ";
 const END: &[u8] = b"-----END ";
 const DASHES: &[u8] = b"-----";
 
 struct Block<'a> {
-    /// 1-based, of its beginning.
+    /// The 1-based line of the BEGIN marker.
     line: usize,
     label: &'a str,
     content: &'a [u8],
@@ -242,12 +243,12 @@ impl Block<'_> {
         Fault::at(self.line, reason)
     }
 
-    /// By a label of its own, or by a header (RFC 1421).
+    /// Encryption is indicated by the label or by an RFC 1421 header.
     fn has_encrypted_content(&self) -> bool {
         self.label == "ENCRYPTED PRIVATE KEY" || find(self.content, b",ENCRYPTED").is_some()
     }
 
-    /// What it holds, read as a block with this label.
+    /// Decodes the content as a block with this label.
     fn decode(&self, label: &str) -> Result<(SectionKind, Vec<u8>), Fault> {
         let edge = |marker: &[u8]| [marker, label.as_bytes(), DASHES, b"\n"].concat();
         let block = [&edge(BEGIN)[..], self.content, b"\n", &edge(END)].concat();
@@ -273,7 +274,7 @@ impl Block<'_> {
     }
 }
 
-/// All blocks. `left_out` gets the ends that belong to none.
+/// Returns all blocks, and adds a warning to `left_out` for each stray END marker.
 fn blocks<'a>(pem: &'a [u8], left_out: &mut Vec<Fault>) -> Result<Vec<Block<'a>>, Fault> {
     let mut blocks = Vec::new();
     for part in Parts::of(pem) {
@@ -288,18 +289,18 @@ fn blocks<'a>(pem: &'a [u8], left_out: &mut Vec<Fault>) -> Result<Vec<Block<'a>>
 
 enum Part<'a> {
     Block(Block<'a>),
-    /// The end of a block, with nothing before it that could be a certificate or a list.
+    /// An END marker that is not preceded by anything that could be a certificate or CRL.
     StrayEnd(Fault),
-    /// The end of a certificate or a list, whose beginning is lost.
+    /// The END marker of a certificate or CRL whose BEGIN marker is missing.
     EndAlone(Fault),
 }
 
-/// Reads on until the first fault.
+/// An iterator over the blocks and stray markers of a PEM text. It ends after the first error.
 struct Parts<'a> {
     pem: &'a [u8],
-    /// Behind the last part.
+    /// The offset just after the last part.
     position: usize,
-    /// The lines up to there are counted once.
+    /// The line number at offset `counted`, so that lines are counted only once.
     line: usize,
     counted: usize,
 }
@@ -319,7 +320,7 @@ impl<'a> Parts<'a> {
         self.line += line_at(&pem[self.counted..], start - self.counted) - 1;
         self.counted = start;
         let line = self.line;
-        // Unless all is well, nothing follows.
+        // End the iteration if this part turns out to be malformed.
         self.position = pem.len();
         let Some(label_and_more) = pem[start..].strip_prefix(BEGIN) else {
             let label = &pem[start + END.len()..];
@@ -367,7 +368,8 @@ impl<'a> Iterator for Parts<'a> {
     }
 }
 
-/// Whether a text has a line as blocks have them: what ends behind it lost its beginning.
+/// Whether the text has a line that looks like a PEM body. If so, an END marker after it has lost its BEGIN
+/// marker.
 fn holds_base64(text: &[u8]) -> bool {
     let is_base64 = |byte: &u8| byte.is_ascii_alphanumeric() || b"+/=".contains(byte);
     text.split(|byte| matches!(byte, b'\n' | b'\r'))
@@ -375,7 +377,7 @@ fn holds_base64(text: &[u8]) -> bool {
         .any(|line| line.len() >= 40 && line.iter().all(is_base64))
 }
 
-/// The position behind a marker that begins at `start`: behind its last dashes, or at the end of its line.
+/// The offset after the END marker at `start`: after its closing dashes, or at the end of its line.
 fn end_of_marker(pem: &[u8], start: usize) -> usize {
     let label = start + END.len();
     let rest = &pem[label..];
@@ -384,7 +386,7 @@ fn end_of_marker(pem: &[u8], start: usize) -> usize {
     label + find(line, DASHES).map_or(line.len(), |length| length + DASHES.len())
 }
 
-/// Where, from a position on, a block begins or ends: there, or at the start of a line.
+/// Finds the next BEGIN or END marker, either at `position` or at the start of a later line.
 fn next_marker(pem: &[u8], mut position: usize) -> Option<usize> {
     const MARK: &[u8] = "\u{feff}".as_bytes();
     loop {
@@ -524,7 +526,7 @@ mod tests {
         }
     }
 
-    /// Programs have always read such files.
+    /// Such files must stay accepted for compatibility.
     #[test]
     fn what_is_no_plain_certificate_is_left_out_with_a_word_while_one_remains() {
         let (a, b) = (certificate(), certificate());

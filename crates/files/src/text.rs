@@ -1,6 +1,6 @@
-//! Text in UTF-8 or, where its first bytes say so, UTF-16, without the byte-order mark that some editors put before it.
+//! Reads text files in UTF-8 or UTF-16, and strips a byte-order mark.
 //!
-//! Other encodings look alike (a code page says nowhere which one it is), so they are refused and not guessed.
+//! Other encodings cannot be detected reliably, so they are rejected instead of guessed.
 
 use super::{Fault, FileFault, line_at, read_bytes};
 use std::{borrow::Cow, path::Path};
@@ -10,15 +10,15 @@ const UTF_8_MARK: &[u8] = b"\xef\xbb\xbf";
 /// Reads a file of at most `limit_bytes`.
 ///
 /// # Errors
-/// Names the file, the line where there is one, and the cause.
+/// The error names the file, the line if there is one, and the cause.
 pub fn read(path: &Path, limit_bytes: u64) -> Result<String, FileFault> {
     decode(&read_bytes(path, limit_bytes)?).map_err(|fault| fault.of(path))
 }
 
-/// Reads bytes as text.
+/// Decodes bytes as text.
 ///
 /// # Errors
-/// Names the line that is no text.
+/// The error names the line with the invalid encoding.
 pub fn decode(bytes: &[u8]) -> Result<String, Fault> {
     let bytes = in_utf_8(bytes)?;
     let text = std::str::from_utf8(&bytes).map_err(|error| {
@@ -30,8 +30,7 @@ pub fn decode(bytes: &[u8]) -> Result<String, Fault> {
     Ok(text.to_owned())
 }
 
-/// The same text without a byte-order mark, and in UTF-8 where it was in UTF-16. What else it may be in is left as
-/// it is.
+/// Strips a byte-order mark and converts UTF-16 to UTF-8. Other input is returned without validation.
 pub(super) fn in_utf_8(bytes: &[u8]) -> Result<Cow<'_, [u8]>, Fault> {
     let in_utf_16 = |bytes: &[u8], unit: fn([u8; 2]) -> u16| from_utf_16(bytes, unit).map(Cow::Owned);
     match bytes {
@@ -40,7 +39,8 @@ pub(super) fn in_utf_8(bytes: &[u8]) -> Result<Cow<'_, [u8]>, Fault> {
         }
         [0xff, 0xfe, rest @ ..] => in_utf_16(rest, u16::from_le_bytes),
         [0xfe, 0xff, rest @ ..] => in_utf_16(rest, u16::from_be_bytes),
-        // Without a mark: what is read here begins with a character of ASCII, and has no zeros.
+        // UTF-16 without a byte-order mark: the files read here start with ASCII and contain no NUL
+        // characters.
         [1..=0xff, 0, 1..=0xff, 0, ..] => in_utf_16(bytes, u16::from_le_bytes),
         [0, 1..=0xff, 0, 1..=0xff, ..] => in_utf_16(bytes, u16::from_be_bytes),
         _ => Ok(Cow::Borrowed(bytes.strip_prefix(UTF_8_MARK).unwrap_or(bytes))),
@@ -51,7 +51,7 @@ fn from_utf_16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<Vec<u8>, Fault>
     let (pairs, rest) = bytes.as_chunks::<2>();
     let mut text = String::with_capacity(pairs.len());
     for character in char::decode_utf16(pairs.iter().copied().map(unit)) {
-        // A file in UTF-8 that was appended to this one gives such a character sooner or later.
+        // UTF-8 text that was appended to a UTF-16 file usually causes this error.
         text.push(character.map_err(|_| not_only_utf_16(&text))?);
     }
     if !rest.is_empty() {
