@@ -3,14 +3,14 @@
 mod config;
 pub(crate) mod core;
 mod disproof;
-mod distance;
-mod figures;
+mod gauges;
 mod life;
 #[cfg(test)]
 pub(crate) mod lone;
 mod membership;
 mod options;
 mod parts;
+mod peer_rtt;
 mod peer_space;
 mod proposing;
 mod status;
@@ -37,7 +37,7 @@ use crate::{
         greeting::Lane,
         host::Host,
         messages::{Question, Reply},
-        multiplexed::{self, LinkFault},
+        multiplexed::{self, LinkError},
     },
     types::Raft,
 };
@@ -67,8 +67,8 @@ pub struct RaftNode {
 struct Inner {
     core: Arc<Core>,
     transport: Arc<Transport>,
-    proposals: mpsc::Sender<proposing::Queued>,
-    figures: figures::Figures,
+    proposals: mpsc::Sender<proposing::QueuedProposal>,
+    figures: gauges::NodeGauges,
 }
 
 impl RaftNode {
@@ -97,7 +97,7 @@ impl RaftNode {
                 core,
                 transport,
                 proposals,
-                figures: figures::Figures::default(),
+                figures: gauges::NodeGauges::default(),
             }),
         })
     }
@@ -193,9 +193,9 @@ impl RaftNode {
                 to,
                 reason: "another reply than to a call".into(),
             }),
-            Err(LinkFault::TimedOut) => Err(CallError::TimedOut { to }),
-            Err(LinkFault::Busy) => Err(CallError::Busy { to }),
-            Err(LinkFault::Unreachable(reason)) => Err(CallError::Unreachable { to, reason }),
+            Err(LinkError::TimedOut) => Err(CallError::TimedOut { to }),
+            Err(LinkError::Busy) => Err(CallError::Busy { to }),
+            Err(LinkError::Unreachable(reason)) => Err(CallError::Unreachable { to, reason }),
         }
     }
 
@@ -242,7 +242,7 @@ impl RaftNode {
 
     /// The round-trip time to the farthest voter that this node depends on, capped at 400 ms.
     pub fn farthest_round_trip(&self) -> Duration {
-        distance::to_farthest_voter(&self.inner.core)
+        peer_rtt::to_farthest_voter(&self.inner.core)
     }
 
     /// The round-trip time to each other member.
@@ -372,7 +372,7 @@ impl RaftNode {
         if !core.admits_proposal(&payload) {
             return Err(ProposeError::NoSpace);
         }
-        let (queued, outcome) = proposing::Queued::new(term, payload);
+        let (queued, outcome) = proposing::QueuedProposal::new(term, payload);
         self.inner
             .proposals
             .try_send(queued)

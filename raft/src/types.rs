@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn known_memberships_survive_the_way_through_openraft() {
+    fn memberships_round_trip_through_openraft() {
         let known = Some((
             LogPosition { term: 3, index: 9 },
             encode_membership(&membership()),

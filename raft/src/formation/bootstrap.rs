@@ -2,7 +2,7 @@
 //! accepted.
 
 use super::{
-    Configured, OwnIdentity, PAUSE, STEP_DEADLINE, ask,
+    ClusterConfig, OwnIdentity, PAUSE, STEP_DEADLINE, ask,
     messages::{FormationAnswer, FormationRequest, Proposal},
     others,
 };
@@ -142,7 +142,7 @@ pub(crate) fn records(formation: &Formation) -> BTreeMap<RaftId, NodeRecord> {
         .collect()
 }
 
-fn formation_of(configured: &Configured, proposal: &Proposal, proposer: bool) -> Option<Formation> {
+fn formation_of(configured: &ClusterConfig, proposal: &Proposal, proposer: bool) -> Option<Formation> {
     let own = &configured.node_name;
     let (raft_id, _) = proposal.members.iter().find(|(_, record)| &record.name == own)?;
     Some(Formation {

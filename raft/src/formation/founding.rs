@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn it_takes_the_place_of_what_was_there() {
+    fn the_new_cluster_replaces_the_old_data() {
         let directory = used();
         let lock = DirectoryLock::take(directory.path()).unwrap();
         let founded = prepare(&lock).commit(formation(), 3).unwrap();
@@ -236,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_committed_changes_nothing() {
+    fn uncommitted_staging_changes_nothing() {
         let directory = used();
         let lock = DirectoryLock::take(directory.path()).unwrap();
         drop(prepare(&lock));
@@ -251,7 +251,7 @@ mod tests {
 
     /// Each rename may be the last before a crash.
     #[test]
-    fn a_crash_between_two_renames_is_made_good_by_whoever_comes_next() {
+    fn the_next_start_recovers_from_a_crash_between_renames() {
         let names = ["log", "snapshots", "state"];
         for crashed_after in 0..=2 * names.len() {
             let directory = used();

@@ -5,7 +5,7 @@
 //! may have been removed or partitioned without knowing it.
 
 use super::{
-    Configured, OwnIdentity, PAUSE, STEP_DEADLINE, ask, bootstrap,
+    ClusterConfig, OwnIdentity, PAUSE, STEP_DEADLINE, ask, bootstrap,
     messages::{FormationAnswer, FormationRequest, JoinGrant, Standing},
     others,
 };
@@ -31,21 +31,21 @@ pub(crate) async fn find_cluster(
     let mut identity = own.watch();
     let mut refusals: usize = 0;
     loop {
-        let prospect = look_around(own, transport).await;
+        let prospect = discover(own, transport).await;
         // The cluster that peers report may be one that this node has accepted in the meantime. It then has
         // an ID there, and asking for another would leave an orphaned member.
         if own.present() != Identity::Empty {
             return Ok(());
         }
         let pause = match prospect {
-            Prospect::Formable => {
+            Discovery::Formable => {
                 let _one_step_at_a_time = own.forming.lock().await;
                 if own.present() == Identity::Empty {
                     bootstrap::propose(own).await?;
                 }
                 PAUSE
             }
-            Prospect::Members(nodes) => {
+            Discovery::Members(nodes) => {
                 let node = &nodes[refusals % nodes.len()];
                 match join(own, transport, node).await {
                     Ok(()) => PAUSE,
@@ -56,7 +56,7 @@ pub(crate) async fn find_cluster(
                     }
                 }
             }
-            Prospect::Wait(reason) => {
+            Discovery::Wait(reason) => {
                 say(reason);
                 PAUSE
             }
@@ -69,7 +69,7 @@ pub(crate) async fn find_cluster(
     }
 }
 
-enum Prospect {
+enum Discovery {
     /// Every configured node is empty, and this is the first of them.
     Formable,
     /// These nodes (at least one) belong to an existing cluster.
@@ -78,7 +78,7 @@ enum Prospect {
     Wait(String),
 }
 
-async fn look_around(own: &OwnIdentity, transport: &Arc<Transport>) -> Prospect {
+async fn discover(own: &OwnIdentity, transport: &Arc<Transport>) -> Discovery {
     let configured = &own.configured;
     let asked = others(configured).map(|node| async move {
         (
@@ -104,7 +104,7 @@ async fn look_around(own: &OwnIdentity, transport: &Arc<Transport>) -> Prospect 
     }
     if let Some((node, cluster_id)) = formed.first() {
         if let Some((other, other_id)) = formed.iter().find(|(_, id)| id != cluster_id) {
-            return Prospect::Wait(format!(
+            return Discovery::Wait(format!(
                 "the configured nodes belong to different clusters: {} to {cluster_id}, {} to {other_id}",
                 node.0, other.0
             ));
@@ -112,7 +112,7 @@ async fn look_around(own: &OwnIdentity, transport: &Arc<Transport>) -> Prospect 
         if let Some(from) = own.set_aside_from
             && from != *cluster_id
         {
-            return Prospect::Wait(format!(
+            return Discovery::Wait(format!(
                 "the configured nodes belong to cluster {cluster_id}, and this node's data, which was set aside, to \
                  {from}; if that is meant, empty the data directory"
             ));
@@ -121,10 +121,10 @@ async fn look_around(own: &OwnIdentity, transport: &Arc<Transport>) -> Prospect 
         if crate::planted::is_planted("votes-under-old-id") {
             return take_first_id_again(own, *cluster_id).await;
         }
-        return Prospect::Members(formed.into_iter().map(|(node, _)| node.clone()).collect());
+        return Discovery::Members(formed.into_iter().map(|(node, _)| node.clone()).collect());
     }
     if let Some((name, cluster_id)) = set_aside.first() {
-        return Prospect::Wait(format!(
+        return Discovery::Wait(format!(
             "waiting for a member of cluster {cluster_id}: node {name} set its data aside and waits to be let in \
              again; if no other node has that cluster's data any more, restore one from a backup, or empty every data directory"
         ));
@@ -132,22 +132,22 @@ async fn look_around(own: &OwnIdentity, transport: &Arc<Transport>) -> Prospect 
     let first = configured.nodes.first();
     let is_first = first.is_some_and(|(name, _)| *name == configured.node_name);
     if !unreachable.is_empty() {
-        Prospect::Wait(format!("waiting for nodes {unreachable:?}"))
+        Discovery::Wait(format!("waiting for nodes {unreachable:?}"))
     } else if !is_first {
-        Prospect::Wait("waiting for the first configured node to propose a cluster".into())
+        Discovery::Wait("waiting for the first configured node to propose a cluster".into())
     } else if let Some(cluster_id) = accepted.first() {
-        Prospect::Wait(format!(
+        Discovery::Wait(format!(
             "other nodes have accepted cluster {cluster_id}, whose proposal was on this node's disk, which is \
              empty now; if that cluster never came to be, empty their data directories as well"
         ))
     } else {
-        Prospect::Formable
+        Discovery::Formable
     }
 }
 
 /// A planted fault: reuses this node's first Raft ID although its disk is empty.
 #[cfg(feature = "planted-faults")]
-async fn take_first_id_again(own: &OwnIdentity, cluster_id: ClusterId) -> Prospect {
+async fn take_first_id_again(own: &OwnIdentity, cluster_id: ClusterId) -> Discovery {
     let configured = &own.configured;
     let members: std::collections::BTreeMap<_, _> = (1..)
         .map(crate::identity::RaftId)
@@ -155,7 +155,7 @@ async fn take_first_id_again(own: &OwnIdentity, cluster_id: ClusterId) -> Prospe
         .map(|(raft_id, (name, address))| (name.clone(), (raft_id, address.clone())))
         .collect();
     let Some((raft_id, _)) = members.get(&configured.node_name) else {
-        return Prospect::Wait("this node is not among the configured nodes".into());
+        return Discovery::Wait("this node is not among the configured nodes".into());
     };
     let formation = Formation {
         cluster_id,
@@ -168,8 +168,8 @@ async fn take_first_id_again(own: &OwnIdentity, cluster_id: ClusterId) -> Prospe
         initialised: true,
     };
     match own.step(Identity::Member(formation)).await {
-        Ok(()) => Prospect::Wait("it took its first id again".into()),
-        Err(error) => Prospect::Wait(error.to_string()),
+        Ok(()) => Discovery::Wait("it took its first id again".into()),
+        Err(error) => Discovery::Wait(error.to_string()),
     }
 }
 
@@ -204,7 +204,7 @@ async fn join(own: &OwnIdentity, transport: &Arc<Transport>, node: &(String, Str
     }
 }
 
-fn formation_of(configured: &Configured, grant: JoinGrant) -> Formation {
+fn formation_of(configured: &ClusterConfig, grant: JoinGrant) -> Formation {
     Formation {
         cluster_id: grant.cluster_id,
         cluster_name: configured.cluster_name.clone(),

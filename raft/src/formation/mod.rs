@@ -24,7 +24,7 @@ pub(crate) use directory::disproved;
 pub use directory::{acquit, set_aside_if_reverted};
 pub use founding::{Founded, Founding, finish_founding};
 pub(crate) use joining::find_cluster;
-pub(crate) use own_identity::{Configured, OwnIdentity};
+pub(crate) use own_identity::{ClusterConfig, OwnIdentity};
 
 use crate::transport::{
     Target, Transport,
@@ -80,7 +80,7 @@ pub(crate) async fn ask_node(
 }
 
 /// Every configured node but this one.
-fn others(configured: &Configured) -> impl Iterator<Item = &(String, String)> {
+fn others(configured: &ClusterConfig) -> impl Iterator<Item = &(String, String)> {
     let own = &configured.node_name;
     configured.nodes.iter().filter(move |(name, _)| name != own)
 }

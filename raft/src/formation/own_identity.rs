@@ -20,7 +20,7 @@ use tokio::sync::watch;
 /// A data directory's identity.
 pub(crate) struct OwnIdentity {
     /// The cluster settings from the configuration.
-    pub configured: Configured,
+    pub configured: ClusterConfig,
     /// The cluster whose data was set aside here. The directory may join no other.
     pub set_aside_from: Option<ClusterId>,
     /// Serializes changes of the identity.
@@ -31,7 +31,7 @@ pub(crate) struct OwnIdentity {
 }
 
 /// The cluster settings from a node's configuration.
-pub(crate) struct Configured {
+pub(crate) struct ClusterConfig {
     /// The cluster's name.
     pub cluster_name: String,
     /// This node's name.
@@ -45,7 +45,7 @@ pub(crate) struct Configured {
 impl OwnIdentity {
     /// Loads the identity, and rejects the disk of another cluster or node. Does blocking I/O.
     pub fn open(
-        configured: Configured,
+        configured: ClusterConfig,
         data_dir: &Path,
         engine: Arc<dyn LogEngine>,
         on_fatal: OnFatal,

@@ -1,8 +1,8 @@
 //! Builds openraft's configuration. Every option is set explicitly.
 
 use super::{
-    distance::NEAR_ELECTION_TIMEOUT,
     options::{RaftOptions, StartError},
+    peer_rtt::NEAR_ELECTION_TIMEOUT,
 };
 use openraft::{Config, SnapshotPolicy, StepDownPolicy};
 use std::sync::Arc;
@@ -98,7 +98,7 @@ mod tests {
 
     /// Covers the options whose openraft default differs or means "off".
     #[test]
-    fn what_safety_rests_on_is_set() {
+    fn safety_critical_options_are_set() {
         let options = RaftOptions {
             cluster_name: "c".into(),
             node_name: "n1".into(),

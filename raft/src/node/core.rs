@@ -2,8 +2,8 @@
 
 use super::{
     Member, Peer, PeerService, RaftStatus, Role,
-    distance::{Distances, NEAR_ELECTION_TIMEOUT},
     options::RaftOptions,
+    peer_rtt::{Distances, NEAR_ELECTION_TIMEOUT},
     peer_space::{Leader, PeerSpace},
 };
 use crate::{
@@ -77,13 +77,13 @@ pub(crate) struct Core {
     /// Set once this data directory must not take part in Raft any more.
     withdrawn: AtomicBool,
     /// Keeps the storage open. `None` after the node has stopped.
-    opened: Mutex<Option<Opened>>,
+    opened: Mutex<Option<Resources>>,
     peer_space: PeerSpace,
 }
 
 /// The open storage, state machine and peer service of a running node.
 #[derive(Clone)]
-pub(crate) struct Opened {
+pub(crate) struct Resources {
     pub engine: Arc<dyn LogEngine>,
     pub log: LogStore,
     pub snapshots: SnapshotStore,
@@ -95,7 +95,7 @@ impl Core {
     pub fn new(
         options: RaftOptions,
         identity: OwnIdentity,
-        opened: Opened,
+        opened: Resources,
         space: SpaceGate,
         probe: Arc<dyn SpaceProbe>,
     ) -> Arc<Self> {
@@ -171,7 +171,7 @@ impl Core {
     ///
     /// # Errors
     /// The node has stopped.
-    pub fn opened(&self) -> io::Result<Opened> {
+    pub fn opened(&self) -> io::Result<Resources> {
         self.locked_opened()
             .clone()
             .ok_or_else(|| io::Error::new(io::ErrorKind::NotConnected, "the node has stopped"))
@@ -305,7 +305,7 @@ impl Core {
         }
     }
 
-    fn locked_opened(&self) -> MutexGuard<'_, Option<Opened>> {
+    fn locked_opened(&self) -> MutexGuard<'_, Option<Resources>> {
         self.opened.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -542,7 +542,7 @@ impl Host for Core {
     ) -> BoxFuture<'static, io::Result<()>> {
         let opened = self.opened();
         async move {
-            let Opened {
+            let Resources {
                 snapshots, machine, ..
             } = opened?;
             let original = data.clone();

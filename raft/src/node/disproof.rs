@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_only_voter_is_not_marked_for_what_it_found_by_itself() {
+    async fn the_only_voter_is_not_marked_for_locally_detected_corruption() {
         let node = LoneNode::start().await;
         leads(&node).await;
         let reason = "a row is not what was written".to_owned();
@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn damage_that_apply_meets_is_treated_like_any_other() {
+    async fn corruption_found_by_apply_is_handled_like_any_other() {
         for (kind, told) in [(io::ErrorKind::InvalidData, true), (io::ErrorKind::Other, false)] {
             let node = LoneNode::start().await;
             leads(&node).await;

@@ -3,15 +3,15 @@
 use super::{
     MembershipError, PeerService, Role,
     config::raft_config,
-    core::{Core, Opened},
-    distance, membership,
+    core::{Core, Resources},
+    membership,
     options::{RaftOptions, StartError},
     parts::NodeParts,
-    status,
+    peer_rtt, status,
 };
 use crate::{
     formation::{
-        self, Configured, OwnIdentity,
+        self, ClusterConfig, OwnIdentity,
         directory::SNAPSHOT_DIRECTORY,
         messages::{FormationAnswer, FormationRequest},
     },
@@ -49,7 +49,7 @@ use tokio::time::{Instant, timeout};
 /// How often free space is measured.
 const MEASURE_SPACE_EVERY: Duration = Duration::from_millis(500);
 /// The interval between progress log lines during startup.
-const TELL_EVERY: Duration = Duration::from_secs(1);
+const LOG_PROGRESS_EVERY: Duration = Duration::from_secs(1);
 /// How long to wait for openraft's tasks to end after its shutdown.
 const CLOSE_DEADLINE: Duration = Duration::from_secs(10);
 /// The time allowed for a leadership transfer, in election timeouts. An ordinary election takes about four.
@@ -79,7 +79,7 @@ pub(super) async fn start(
     check(&identity.present(), applied, opened.log.clone())
         .await
         .map_err(|error| io::Error::new(error.kind(), format!("{}: {error}", options.data_dir.display())))?;
-    take_up_installed(applied, opened.log.clone()).await?;
+    finish_snapshot_install(applied, opened.log.clone()).await?;
     let core = Core::new(options, identity, opened, space.clone(), probe);
     let transport = Transport::new(network, Arc::clone(&core) as _);
     status::publish_identity(&core);
@@ -182,9 +182,9 @@ fn open(
     disk: &dyn LogDisk,
     state_machine: Arc<dyn StateMachine>,
     service: Arc<dyn PeerService>,
-) -> io::Result<(OwnIdentity, Option<LogPosition>, Opened)> {
+) -> io::Result<(OwnIdentity, Option<LogPosition>, Resources)> {
     let engine = disk.open()?;
-    let configured = Configured {
+    let configured = ClusterConfig {
         cluster_name: options.cluster_name.clone(),
         node_name: options.node_name.clone(),
         nodes: options.nodes.clone(),
@@ -209,7 +209,7 @@ fn open(
         },
     )?;
     let snapshots = SnapshotStore::open(&options.data_dir.join(SNAPSHOT_DIRECTORY))?;
-    let opened = Opened {
+    let opened = Resources {
         engine,
         log,
         snapshots,
@@ -252,7 +252,7 @@ async fn check(identity: &Identity, applied: Option<LogPosition>, mut log: LogSt
 /// Finishes a snapshot installation that crashed before the log was purged, so that the log ends before the
 /// state. openraft would purge it later, but by then this node would have reported a log end below what it
 /// acknowledged.
-async fn take_up_installed(applied: Option<LogPosition>, mut log: LogStore) -> io::Result<()> {
+async fn finish_snapshot_install(applied: Option<LogPosition>, mut log: LogStore) -> io::Result<()> {
     let end = log.last_log_id().map(|last| last.index);
     match applied {
         Some(applied) if Some(applied.index) > end => log.purge(applied.into()).await,
@@ -292,7 +292,7 @@ async fn form_and_run(core: &Arc<Core>, transport: &Arc<Transport>) -> io::Resul
     };
     status::publish_identity(core);
     let spawn = |what, task| transport.spawn(Arc::clone(core).supervise(what, task));
-    let measuring = distance::follow(Arc::clone(core), Arc::clone(transport));
+    let measuring = peer_rtt::follow(Arc::clone(core), Arc::clone(transport));
     spawn("measures the distance of the other nodes", measuring.boxed());
     let raft = run(core, transport, &formation).await?;
     if formation.proposer || matches!(identity.present(), Identity::Member(_)) {
@@ -337,7 +337,7 @@ async fn run(core: &Arc<Core>, transport: &Arc<Transport>, formation: &Formation
     let machine = StateMachineAdapter::new(opened.machine, opened.snapshots);
     let starting = Raft::new(formation.raft_id.0, config, network, opened.log, machine);
     let starting = Runtime::paced(core.pace.clone(), starting);
-    let raft = telling_progress(starting, &log, &thread)
+    let raft = with_progress_log(starting, &log, &thread)
         .await
         .map_err(io::Error::other)?;
     raft.runtime_config().elect(core.may_lead());
@@ -351,14 +351,14 @@ async fn run(core: &Arc<Core>, transport: &Arc<Transport>, formation: &Formation
 
 /// Waits for openraft's startup and logs its progress. Startup replays committed entries into the state,
 /// which can take seconds after a crash.
-async fn telling_progress<T>(
+async fn with_progress_log<T>(
     starting: impl Future<Output = T>,
     log: &LogStore,
     machine: &StateMachineThread,
 ) -> T {
     let mut starting = pin!(starting);
     loop {
-        if let Ok(started) = timeout(TELL_EVERY, starting.as_mut()).await {
+        if let Ok(started) = timeout(LOG_PROGRESS_EVERY, starting.as_mut()).await {
             return started;
         }
         let applied = machine.applied().await.ok().and_then(|state| state.position);

@@ -14,18 +14,18 @@ use tokio::time::Instant;
 
 /// The last reported disk state of each peer.
 pub(crate) struct PeerSpace {
-    known: Mutex<Known>,
+    known: Mutex<DiskReports>,
 }
 
-struct Known {
+struct DiskReports {
     /// Only reports received in this term, after `since`, count.
     term: u64,
     since: Instant,
-    heard: HashMap<RaftId, Heard>,
+    heard: HashMap<RaftId, DiskReport>,
 }
 
 #[derive(Clone, Copy)]
-struct Heard {
+struct DiskReport {
     below_reserve: bool,
     at: Instant,
 }
@@ -52,7 +52,7 @@ enum Disk {
 impl PeerSpace {
     pub fn new() -> Self {
         Self {
-            known: Mutex::new(Known {
+            known: Mutex::new(DiskReports {
                 term: 0,
                 since: Instant::now(),
                 heard: HashMap::new(),
@@ -62,7 +62,7 @@ impl PeerSpace {
 
     /// Records a peer's report. Returns true if its disk state changed.
     pub fn hear(&self, peer: RaftId, below_reserve: bool, now: Instant) -> bool {
-        let heard = Heard {
+        let heard = DiskReport {
             below_reserve,
             at: now,
         };
@@ -115,7 +115,7 @@ impl PeerSpace {
             })
     }
 
-    fn known(&self) -> MutexGuard<'_, Known> {
+    fn known(&self) -> MutexGuard<'_, DiskReports> {
         self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn silence_counts_only_beside_a_full_disk() {
+    fn silent_voters_matter_only_if_a_disk_is_full() {
         let (peers, now) = (PeerSpace::new(), Instant::now());
         let voters = [BTreeSet::from([OWN, B, C])];
         assert!(open(&peers, true, &voters, now));
@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn it_is_said_once_when_a_disk_falls_below_its_reserve_and_when_it_is_back() {
+    fn each_change_of_disk_state_is_reported_once() {
         let (peers, now) = (PeerSpace::new(), Instant::now());
         let said = [false, true, true, false, false].map(|below| peers.hear(B, below, now));
         assert_eq!(said, [false, true, false, true, false]);

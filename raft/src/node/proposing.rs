@@ -19,13 +19,13 @@ use tokio::sync::mpsc;
 pub(super) const QUEUE: usize = 4096;
 
 /// A queued proposal.
-pub(crate) struct Queued {
+pub(crate) struct QueuedProposal {
     term: u64,
     payload: Bytes,
     responder: ProgressResponder<LogTypes, ClientWriteResult<LogTypes>>,
 }
 
-impl Queued {
+impl QueuedProposal {
     /// Creates a proposal and the future of its outcome, which openraft completes directly.
     pub fn new(
         term: u64,
@@ -59,13 +59,13 @@ impl Queued {
 }
 
 /// Hands proposals to Raft in order.
-pub(super) async fn run(core: Arc<Core>, mut queue: mpsc::Receiver<Queued>) {
+pub(super) async fn run(core: Arc<Core>, mut queue: mpsc::Receiver<QueuedProposal>) {
     while let Some(queued) = queue.recv().await {
         hand_over(&core, queued).await;
     }
 }
 
-async fn hand_over(core: &Core, queued: Queued) {
+async fn hand_over(core: &Core, queued: QueuedProposal) {
     let Some(raft) = core.running() else {
         let not_here = ClientWriteError::ForwardToLeader(ForwardToLeader::empty());
         return queued.responder.on_complete(Err(not_here));

@@ -116,7 +116,7 @@ mod tests {
 
     /// The report's format is not stable, and can change with a RocksDB upgrade.
     #[test]
-    fn its_report_tells_compactions_and_stalls() {
+    fn compactions_and_stalls_are_parsed_from_the_report() {
         let folder = tempfile::tempdir().unwrap();
         let mut options = Options::default();
         options.create_if_missing(true);

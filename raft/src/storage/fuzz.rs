@@ -8,7 +8,7 @@ use super::{
     log_store::{self, COMMITTED_KEY, PURGED_KEY, VOTE_KEY, entry_key},
     simulated_engine::SimulatedEngine,
     snapshot_store::CurrentRecord,
-    write_ahead_log::{Examined, HEADER_BYTES, checksum, examine},
+    write_ahead_log::{FileReport, HEADER_BYTES, checksum, examine},
 };
 use crate::{
     codec,
@@ -111,7 +111,7 @@ fn write_ahead_logs() {
             assert!(from <= file.len());
             // After truncation the file is intact and has the same writes.
             let left = examine(&file[..from]);
-            let whole = Examined {
+            let whole = FileReport {
                 bad_from: None,
                 writes_after: false,
                 ..found

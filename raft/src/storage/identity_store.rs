@@ -361,7 +361,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_nobody_else_saw_is_taken_back() {
+    fn only_a_locally_set_corruption_marker_can_be_cleared() {
         for (by, taken_back) in [(Evidence::Majority, false), (Evidence::OwnLook, true)] {
             let engine = SimulatedEngine::default();
             let disproved = Identity::Disproved {

@@ -195,7 +195,7 @@ impl<'n> Observer<'n> {
         }
     }
 
-    fn observe(&mut self) -> Observed {
+    fn observe(&mut self) -> PolicyInputs {
         let (log, options) = (self.log, self.options);
         let metrics = self.raft.metrics().borrow_watched().clone();
         let snapshot = metrics.snapshot.map(|log_id| log_id.index);
@@ -227,7 +227,7 @@ impl<'n> Observer<'n> {
         let kept_bytes = options.keep_log_with(snapshot_bytes);
         let far_limit_bytes =
             options.far_limit_with(snapshot_bytes, log.log_bytes(), || self.space.spare_bytes());
-        Observed {
+        PolicyInputs {
             applied: metrics.last_applied.map(|log_id| log_id.index),
             snapshot,
             purged: metrics.purged.map(|log_id| log_id.index),
@@ -245,7 +245,7 @@ impl<'n> Observer<'n> {
 
 /// One sample of the policy's inputs, as log indexes and byte counts.
 #[derive(Clone, Debug, Default)]
-struct Observed {
+struct PolicyInputs {
     applied: Option<u64>,
     snapshot: Option<u64>,
     purged: Option<u64>,
@@ -264,7 +264,7 @@ struct Observed {
     silent_from: Vec<u64>,
 }
 
-impl Observed {
+impl PolicyInputs {
     fn wants_snapshot(&self, options: &SnapshotPolicyOptions) -> bool {
         self.applied > self.snapshot
             && (self.grown_bytes >= options.after_log_bytes
@@ -302,35 +302,35 @@ mod tests {
 
     #[test]
     fn snapshots_follow_bytes_and_time() {
-        let observed = Observed {
+        let observed = PolicyInputs {
             applied: Some(9),
             snapshot: Some(5),
             grown_bytes: 99,
-            ..Observed::default()
+            ..PolicyInputs::default()
         };
         assert!(!observed.wants_snapshot(&OPTIONS));
         assert!(
-            Observed {
+            PolicyInputs {
                 grown_bytes: 100,
                 ..observed.clone()
             }
             .wants_snapshot(&OPTIONS)
         );
         assert!(
-            Observed {
+            PolicyInputs {
                 since_snapshot: OPTIONS.after,
                 ..observed.clone()
             }
             .wants_snapshot(&OPTIONS)
         );
-        let idle = Observed {
+        let idle = PolicyInputs {
             grown_bytes: 0,
             since_snapshot: OPTIONS.after,
             ..observed.clone()
         };
         assert!(!idle.wants_snapshot(&OPTIONS));
         assert!(
-            !Observed {
+            !PolicyInputs {
                 snapshot: Some(9),
                 grown_bytes: 100,
                 ..observed
@@ -366,13 +366,13 @@ mod tests {
 
     #[test]
     fn only_what_the_snapshot_contains_is_purged() {
-        let observed = Observed {
+        let observed = PolicyInputs {
             purgeable: Some(50),
-            ..Observed::default()
+            ..PolicyInputs::default()
         };
         assert_eq!(observed.purge_up_to(), None);
         assert_eq!(
-            Observed {
+            PolicyInputs {
                 snapshot: Some(40),
                 ..observed.clone()
             }
@@ -380,7 +380,7 @@ mod tests {
             Some(40)
         );
         assert_eq!(
-            Observed {
+            PolicyInputs {
                 snapshot: Some(60),
                 ..observed.clone()
             }
@@ -388,7 +388,7 @@ mod tests {
             Some(50)
         );
         assert_eq!(
-            Observed {
+            PolicyInputs {
                 snapshot: Some(60),
                 purged: Some(50),
                 ..observed
@@ -400,32 +400,32 @@ mod tests {
 
     #[test]
     fn the_log_is_kept_for_followers_within_its_limit() {
-        let observed = Observed {
+        let observed = PolicyInputs {
             snapshot: Some(60),
             purged: Some(10),
             purgeable: Some(50),
             needed_from: vec![55, 20],
-            ..Observed::default()
+            ..PolicyInputs::default()
         };
         assert_eq!(observed.purge_up_to(), Some(20));
-        let full = Observed {
+        let full = PolicyInputs {
             beyond_limit: Some(30),
             beyond_far_limit: Some(15),
             ..observed.clone()
         };
         assert_eq!(full.purge_up_to(), Some(20), "who answers is waited for");
-        let silent = Observed {
+        let silent = PolicyInputs {
             needed_from: vec![55],
             silent_from: vec![20],
             ..full.clone()
         };
         assert_eq!(silent.purge_up_to(), Some(30));
-        let fuller = Observed {
+        let fuller = PolicyInputs {
             beyond_far_limit: Some(40),
             ..full
         };
         assert_eq!(fuller.purge_up_to(), Some(40));
-        let hopeless = Observed {
+        let hopeless = PolicyInputs {
             needed_from: vec![55, 5],
             ..observed
         };

@@ -35,13 +35,13 @@ pub struct SnapshotStore {
 
 struct Shared {
     directory: PathBuf,
-    kept: Mutex<Kept>,
+    kept: Mutex<RetainedSnapshots>,
     /// A counter that makes directory names unique within this process.
     named: AtomicU64,
 }
 
 #[derive(Default)]
-struct Kept {
+struct RetainedSnapshots {
     current: Option<(SnapshotMeta, SnapshotData)>,
     /// Previous snapshots that may still be being sent.
     superseded: Vec<(LogPosition, Weak<SnapshotDirectory>)>,
@@ -123,9 +123,9 @@ impl SnapshotStore {
                 record.into_snapshot(SnapshotDirectory::new(path, true))
             })
             .transpose()?;
-        let kept = Mutex::new(Kept {
+        let kept = Mutex::new(RetainedSnapshots {
             current,
-            ..Kept::default()
+            ..RetainedSnapshots::default()
         });
         Ok(Self {
             shared: Arc::new(Shared {
@@ -243,7 +243,7 @@ impl SnapshotStore {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Kept> {
+    fn lock(&self) -> MutexGuard<'_, RetainedSnapshots> {
         self.shared.kept.lock().expect("no holder of the lock panics")
     }
 }
@@ -494,7 +494,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_former_snapshot_has_is_read_again_only_where_that_one_is_damaged() {
+    fn linked_files_are_reread_only_if_the_previous_snapshot_is_corrupt() {
         let folder = tempfile::tempdir().unwrap();
         let store = SnapshotStore::open(folder.path()).unwrap();
         let first = take(&store, 5);
@@ -601,7 +601,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_received_is_deleted_with_its_last_handle() {
+    fn a_received_snapshot_is_deleted_with_its_last_handle() {
         let folder = tempfile::tempdir().unwrap();
         let store = SnapshotStore::open(folder.path()).unwrap();
         let received = store.incoming().unwrap();

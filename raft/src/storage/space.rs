@@ -334,7 +334,7 @@ mod tests {
     }
 
     #[test]
-    fn it_resumes_by_itself_with_something_to_spare() {
+    fn admission_resumes_automatically_with_hysteresis() {
         let (_folder, gate, measure) = gate(100);
         let mut changes = gate.watch();
         assert_eq!(measure(169), SpaceLevel::Exhausted);
@@ -346,14 +346,14 @@ mod tests {
     }
 
     #[test]
-    fn an_unreadable_figure_changes_nothing() {
+    fn a_failed_measurement_keeps_the_level() {
         let (folder, gate, _measure) = gate(1600);
         fs::write(folder.path().join("free"), "lots").unwrap();
         assert_eq!(gate.measure(), SpaceLevel::Enough);
     }
 
     #[test]
-    fn the_file_system_has_a_figure() {
+    fn the_file_system_reports_free_space() {
         let folder = tempfile::tempdir().unwrap();
         assert!(
             FileSystemProbe {

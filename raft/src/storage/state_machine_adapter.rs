@@ -358,7 +358,7 @@ impl StateMachineThread {
             machine.flush().inspect_err(|error| {
                 failed.store(true, Ordering::Release);
                 if error.kind() == io::ErrorKind::NotFound {
-                    return; // the folder was taken away: this node ends, and the process may have others
+                    return; // directory removed: this node is stopping, but the process may run others
                 }
                 on_fatal.call(&format!("the state could not be made durable: {error}"));
             })
@@ -441,7 +441,7 @@ mod tests {
     use std::time::Duration;
 
     #[tokio::test(flavor = "multi_thread")]
-    async fn verifications_that_nobody_waits_for_end_and_do_not_pile_up() {
+    async fn canceled_verifications_stop_and_do_not_pile_up() {
         let folder = tempfile::tempdir().unwrap();
         let state = Arc::new(State::default());
         let thread = StateMachineThread::start(Arc::clone(&state) as _, OnFatal::new(|_| {})).unwrap();

@@ -104,7 +104,7 @@ const LAST: u8 = 4;
 
 /// The result of checking one file.
 #[derive(PartialEq, Eq, Debug)]
-pub(super) struct Examined {
+pub(super) struct FileReport {
     /// Whether it has a complete write before the first bad byte.
     pub(super) writes: bool,
     /// Where the write that contains the first bad byte begins.
@@ -113,7 +113,7 @@ pub(super) struct Examined {
     pub(super) writes_after: bool,
 }
 
-pub(super) fn examine(bytes: &[u8]) -> Examined {
+pub(super) fn examine(bytes: &[u8]) -> FileReport {
     let mut at = 0;
     let mut write_from = None;
     let mut writes = false;
@@ -134,7 +134,7 @@ pub(super) fn examine(bytes: &[u8]) -> Examined {
                 if rest_is_zero && write_from.is_none() {
                     break; // space that was allocated ahead
                 }
-                return Examined {
+                return FileReport {
                     writes,
                     bad_from: Some(write_from.unwrap_or(at)),
                     writes_after: begins_after(bytes, at),
@@ -143,7 +143,7 @@ pub(super) fn examine(bytes: &[u8]) -> Examined {
             (Some((_, end)), _) => at = end,
         }
     }
-    Examined {
+    FileReport {
         writes,
         bad_from: write_from,
         writes_after: false,

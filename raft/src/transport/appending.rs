@@ -12,7 +12,7 @@
 
 use super::{
     Target, Transport,
-    asking::Asking,
+    append_pacing::AppendPacer,
     connection::{Connection, Writer, dial},
     greeting::Lane,
     in_force::InForce,
@@ -58,11 +58,11 @@ pub(crate) struct Appender {
     target: Target,
     /// One past the last entry of this node's log.
     log_end: watch::Receiver<u64>,
-    connected: Option<Connected>,
+    connected: Option<AppendConnection>,
     portion: Portion,
 }
 
-struct Connected {
+struct AppendConnection {
     writer: Writer,
     /// Responses, with their arrival times.
     answers: mpsc::Receiver<(AppendAnswer, Instant)>,
@@ -71,14 +71,14 @@ struct Connected {
     _reading: AbortOnDropHandle<()>,
 }
 
-impl Connected {
+impl AppendConnection {
     fn is_usable(&self) -> bool {
         !self.in_force.is_withdrawn() && !self.answers.is_closed()
     }
 }
 
 /// An append that awaits its response.
-struct Sent {
+struct InFlightAppend {
     at: Instant,
     has_entries: bool,
     bytes: usize,
@@ -123,7 +123,7 @@ impl Appender {
                 previous => previous.as_ref().map_or(0, |log_id| log_id.index),
             },
             purging: self.transport.purging.subscribe(),
-            asking: Asking::new(self.log_end.clone()),
+            asking: AppendPacer::new(self.log_end.clone()),
             appender: self,
             connected: Some(connected),
             input: Some(stream::iter([first]).chain(input).peekable()),
@@ -140,7 +140,7 @@ impl Appender {
         .boxed())
     }
 
-    async fn connect(&self) -> Result<Connected, RPCError<LogTypes>> {
+    async fn connect(&self) -> Result<AppendConnection, RPCError<LogTypes>> {
         let Connection {
             mut reader,
             writer,
@@ -159,7 +159,7 @@ impl Appender {
                 }
             }
         });
-        Ok(Connected {
+        Ok(AppendConnection {
             writer,
             answers,
             session: 0,
@@ -173,12 +173,12 @@ impl Appender {
 struct Session<'s, S: Stream> {
     appender: &'s mut Appender,
     /// `None` once the session has ended, and while a frame is half written.
-    connected: Option<Connected>,
+    connected: Option<AppendConnection>,
     input: Option<Peekable<S>>,
-    asking: Asking,
+    asking: AppendPacer,
     /// The unsent remainder of a request that was split.
     rest: Option<AppendEntriesRequest<LogTypes>>,
-    sent: VecDeque<Sent>,
+    sent: VecDeque<InFlightAppend>,
     sent_bytes: usize,
     answered_at: Instant,
     due: Instant,
@@ -272,7 +272,7 @@ where
         if connected.in_force.is_withdrawn() {
             return Err(connected.in_force.withdrawn().await);
         }
-        let sent = Sent {
+        let sent = InFlightAppend {
             at: Instant::now(),
             has_entries,
             bytes: body.iter().map(bytes::Bytes::len).sum(),
@@ -453,7 +453,7 @@ mod tests {
         let mut appender = Appender::new(Arc::clone(&node.transport), target, log_end.subscribe());
         let (near, far) = duplex(1024);
         let (answering, answers) = mpsc::channel(1);
-        appender.connected = Some(Connected {
+        appender.connected = Some(AppendConnection {
             writer: FrameWriter::new(split(Box::new(near) as Box<dyn ByteStream>).1),
             answers,
             session: 0,

@@ -262,7 +262,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn whoever_uses_a_revoked_certificate_hears_of_it_and_nobody_else() {
+    async fn only_users_of_a_revoked_certificate_are_notified() {
         let certificates = Arc::new(Certificates::default());
         let (stolen, other) = (Fingerprint::of(b"stolen"), Fingerprint::of(b"other"));
         let uses = [use_of(&certificates, stolen), use_of(&certificates, other)];
@@ -278,7 +278,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_shown_is_remembered_and_the_oldest_forgotten() {
+    fn presented_certificates_are_remembered_and_the_oldest_evicted() {
         let certificates = Arc::new(Certificates::default());
         let fingerprint = |number: usize| Fingerprint::of(&number.to_be_bytes());
         let held = use_of(&certificates, fingerprint(0));
@@ -297,7 +297,7 @@ mod tests {
     }
 
     #[test]
-    fn of_a_new_key_of_a_node_is_told_once() {
+    fn a_new_node_key_is_announced_once() {
         let certificates = Certificates::default();
         let mut told = certificates.node_keys();
         for (key, is_new) in [(b"a", true), (b"a", false), (b"b", true)] {

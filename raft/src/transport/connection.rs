@@ -32,7 +32,7 @@ pub(crate) type Writer = FrameWriter<WriteHalf<Box<dyn ByteStream>>>;
 
 /// Why a connection could not be established.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum ConnectFault {
+pub(crate) enum ConnectError {
     #[error("no connection within {} s", CONNECT_DEADLINE.as_secs())]
     TimedOut,
     #[error("{0}")]
@@ -51,7 +51,7 @@ pub(crate) enum ConnectFault {
     TooMany,
 }
 
-impl From<NetworkFault> for ConnectFault {
+impl From<NetworkFault> for ConnectError {
     fn from(fault: NetworkFault) -> Self {
         match fault {
             NetworkFault::Io(error) => Self::Io(error),
@@ -65,9 +65,9 @@ pub(crate) async fn dial(
     transport: &Transport,
     target: &Target,
     lane: Lane,
-) -> Result<Connection, ConnectFault> {
+) -> Result<Connection, ConnectError> {
     let dialled = timeout(CONNECT_DEADLINE, dial_and_greet(transport, target, lane)).await;
-    let dialled = dialled.unwrap_or(Err(ConnectFault::TimedOut));
+    let dialled = dialled.unwrap_or(Err(ConnectError::TimedOut));
     match &dialled {
         Ok(_) => metric::connected(transport.was_connected(target, lane)),
         Err(_) => metric::connection_failed(),
@@ -79,7 +79,7 @@ async fn dial_and_greet(
     transport: &Transport,
     target: &Target,
     lane: Lane,
-) -> Result<Connection, ConnectFault> {
+) -> Result<Connection, ConnectError> {
     let known = transport.acknowledged.snapshot();
     let configured = transport.host.configured_address(&target.name);
     let address = configured.unwrap_or(&target.address);
@@ -89,7 +89,7 @@ async fn dial_and_greet(
         in_force,
     } = transport.network.dial(address).await?;
     if node_name != target.name {
-        return Err(ConnectFault::OtherNode {
+        return Err(ConnectError::OtherNode {
             certified: node_name,
             wanted: target.name.clone(),
         });
@@ -116,7 +116,7 @@ async fn dial_and_greet(
 pub(crate) async fn accept(
     transport: &Transport,
     incoming: Incoming,
-) -> Result<(Lane, Connection), ConnectFault> {
+) -> Result<(Lane, Connection), ConnectError> {
     timeout(CONNECT_DEADLINE, async {
         let Proven {
             node_name,
@@ -146,7 +146,7 @@ pub(crate) async fn accept(
         Ok((lane, connection))
     })
     .await
-    .map_err(|_| ConnectFault::TimedOut)?
+    .map_err(|_| ConnectError::TimedOut)?
 }
 
 /// Exchanges verdicts. A node that is told that its disk is reverted checks the claim against its disk first.
@@ -156,7 +156,7 @@ async fn conclude(
     writer: &mut Writer,
     theirs: &Greeting,
     checked: Result<Peer, Rejection>,
-) -> Result<Peer, ConnectFault> {
+) -> Result<Peer, ConnectError> {
     let verdict = match &checked {
         Ok(_) => Verdict::Accepted,
         Err(rejection) => Verdict::Refused(rejection.clone()),
@@ -164,7 +164,7 @@ async fn conclude(
     writer.write(&verdict, &[]).await?;
     writer.flush().await?;
     let (heard, _) = reader.read::<Verdict>().await?;
-    let peer = checked.map_err(|rejection| ConnectFault::Refused {
+    let peer = checked.map_err(|rejection| ConnectError::Refused {
         peer: theirs.name.clone(),
         rejection,
     })?;
@@ -186,7 +186,7 @@ async fn conclude(
                     );
                 }
             }
-            Err(ConnectFault::RefusedBy {
+            Err(ConnectError::RefusedBy {
                 peer: peer.name,
                 rejection,
             })

@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_was_begun_must_end() {
+    async fn an_incomplete_frame_times_out() {
         let (mut near, far) = tokio::io::duplex(64);
         let mut reader = FrameReader::new(far);
         reader.deadline = Duration::from_millis(50);

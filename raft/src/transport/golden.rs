@@ -24,7 +24,7 @@ use std::{collections::BTreeMap, fmt::Debug, fs};
 const CLUSTER: ClusterId = ClusterId([9; 16]);
 
 #[test]
-fn messages_are_what_they_always_were() {
+fn the_wire_format_is_stable() {
     let mut golden = Golden::default();
 
     golden.record("greeting", &greeting());

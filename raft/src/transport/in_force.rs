@@ -92,7 +92,7 @@ mod tests {
     use std::sync::Arc;
 
     #[tokio::test]
-    async fn a_revocation_withdraws_what_its_certificate_opened() {
+    async fn revocation_withdraws_the_certificates_connections() {
         let certificates = Arc::new(Certificates::default());
         let until = SystemTime::now() + Duration::from_secs(3600);
         let connection = |der: &[u8]| {
@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_replacement_or_the_end_of_the_certificates_time_withdraws() {
+    async fn reload_or_expiry_withdraws_a_connection() {
         let replaced = CancellationToken::new();
         let hour = Duration::from_secs(3600);
         let lasting = InForce::begin(&replaced, SystemTime::now() + hour);

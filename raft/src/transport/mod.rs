@@ -14,8 +14,8 @@
 //! its greeting.
 
 pub(crate) mod acknowledged;
+mod append_pacing;
 pub(crate) mod appending;
-mod asking;
 pub mod certificates;
 pub(crate) mod connection;
 pub(crate) mod endpoint;
@@ -52,7 +52,7 @@ use greeting::Lane;
 use host::Host;
 use multiplexed::Link;
 use network::Network;
-use reports::Reports;
+use reports::PeerProblems;
 use snapshots_sent::SnapshotsSent;
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -84,7 +84,7 @@ pub(crate) struct Transport {
     /// The progress of outgoing snapshots.
     pub snapshots_sent: SnapshotsSent,
     /// Deduplicates log lines about problems with peers.
-    pub reports: Reports,
+    pub reports: PeerProblems,
     /// The index up to which the log is due to be purged. Append streams to followers behind it are ended.
     pub purging: watch::Sender<u64>,
     links: Mutex<BTreeMap<(Target, Lane), Link>>,
@@ -104,7 +104,7 @@ impl Transport {
             host,
             acknowledged: Acknowledgements::default(),
             snapshots_sent: SnapshotsSent::default(),
-            reports: Reports::default(),
+            reports: PeerProblems::default(),
             purging: watch::Sender::default(),
             links: Mutex::default(),
             connected: Mutex::default(),

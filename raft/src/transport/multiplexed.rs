@@ -34,13 +34,13 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(1);
 /// A handle for sending requests to one node. Cheap to clone; dropping the last one closes the connection.
 #[derive(Clone)]
 pub(crate) struct Link {
-    asked: mpsc::Sender<Asked>,
+    asked: mpsc::Sender<QueuedRequest>,
     in_flight: Arc<Semaphore>,
 }
 
 /// Why a request got no response.
 #[derive(Debug, Clone)]
-pub(crate) enum LinkFault {
+pub(crate) enum LinkError {
     /// No connection, or it broke.
     Unreachable(String),
     /// The deadline passed.
@@ -49,7 +49,7 @@ pub(crate) enum LinkFault {
     Busy,
 }
 
-impl std::fmt::Display for LinkFault {
+impl std::fmt::Display for LinkError {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::Unreachable(reason) => f.write_str(reason),
@@ -67,7 +67,7 @@ impl Link {
             asked,
             in_flight: Arc::new(Semaphore::new(QUESTIONS)),
         };
-        let speaker = Speaker {
+        let speaker = LinkTask {
             transport: Arc::downgrade(transport),
             target,
             lane,
@@ -83,59 +83,59 @@ impl Link {
         question: Question,
         body: Bytes,
         deadline: Instant,
-    ) -> Result<(Reply, Bytes), LinkFault> {
+    ) -> Result<(Reply, Bytes), LinkError> {
         let permit = Arc::clone(&self.in_flight)
             .try_acquire_owned()
-            .map_err(|_| LinkFault::Busy)?;
+            .map_err(|_| LinkError::Busy)?;
         let (answer, answered) = oneshot::channel();
-        let asked = Asked {
+        let asked = QueuedRequest {
             question,
             body,
-            waiting: Waiting {
+            waiting: Waiter {
                 answer,
                 _permit: permit,
             },
         };
         self.asked.try_send(asked).map_err(|error| match error {
-            mpsc::error::TrySendError::Full(_) => LinkFault::Busy,
-            mpsc::error::TrySendError::Closed(_) => LinkFault::Unreachable("this node is stopping".into()),
+            mpsc::error::TrySendError::Full(_) => LinkError::Busy,
+            mpsc::error::TrySendError::Closed(_) => LinkError::Unreachable("this node is stopping".into()),
         })?;
         match timeout_at(deadline, answered).await {
-            Err(_) => Err(LinkFault::TimedOut),
-            Ok(Err(_)) => Err(LinkFault::Unreachable("the connection was closed".into())),
+            Err(_) => Err(LinkError::TimedOut),
+            Ok(Err(_)) => Err(LinkError::Unreachable("the connection was closed".into())),
             Ok(Ok(answer)) => answer,
         }
     }
 }
 
-struct Asked {
+struct QueuedRequest {
     question: Question,
     body: Bytes,
-    waiting: Waiting,
+    waiting: Waiter,
 }
 
 /// A caller that is waiting for a response.
-struct Waiting {
-    answer: oneshot::Sender<Result<(Reply, Bytes), LinkFault>>,
+struct Waiter {
+    answer: oneshot::Sender<Result<(Reply, Bytes), LinkError>>,
     _permit: OwnedSemaphorePermit,
 }
 
-impl Waiting {
+impl Waiter {
     fn fail(self, reason: &str) {
         // The caller may have canceled.
-        let _ = self.answer.send(Err(LinkFault::Unreachable(reason.to_owned())));
+        let _ = self.answer.send(Err(LinkError::Unreachable(reason.to_owned())));
     }
 }
 
 /// The task behind a link.
-struct Speaker {
+struct LinkTask {
     transport: Weak<Transport>,
     target: Target,
     lane: Lane,
-    questions: mpsc::Receiver<Asked>,
+    questions: mpsc::Receiver<QueuedRequest>,
 }
 
-impl Speaker {
+impl LinkTask {
     async fn run(mut self) {
         let mut pause = Pause::default();
         let mut reason = String::new();
@@ -166,7 +166,7 @@ impl Speaker {
                 }
             };
             if self.questions.is_closed() {
-                return; // nobody wants it any more
+                return; // the link was dropped
             }
             if ended != reason {
                 tracing::warn!(peer = %self.target.name, lane = ?self.lane, reason = %ended, "no connection to node");
@@ -181,14 +181,18 @@ impl Speaker {
 }
 
 /// Sends requests and dispatches responses until the connection ends, and returns the reason.
-async fn converse(connection: Connection, first: Asked, questions: &mut mpsc::Receiver<Asked>) -> String {
+async fn converse(
+    connection: Connection,
+    first: QueuedRequest,
+    questions: &mut mpsc::Receiver<QueuedRequest>,
+) -> String {
     let Connection {
         mut reader,
         mut writer,
         in_force,
         ..
     } = connection;
-    let waiting = Mutex::new(BTreeMap::<u64, Waiting>::new());
+    let waiting = Mutex::new(BTreeMap::<u64, Waiter>::new());
     let locked = || waiting.lock().unwrap_or_else(PoisonError::into_inner);
     let write = async {
         let mut next_id = 0_u64;

@@ -71,7 +71,7 @@ mod tests {
     }
 
     #[test]
-    fn portions_follow_what_the_link_carries() {
+    fn portions_adapt_to_the_bandwidth() {
         let mut portion = Portion::least(MOST_BYTES);
         assert_eq!(sizes(&mut portion, 1_000_000_000)[3..], [MOST_BYTES; 5]);
         assert!(
@@ -83,7 +83,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_small_tells_nothing_and_what_fails_much() {
+    fn small_transfers_are_ignored_and_timeouts_shrink_the_portion() {
         let mut portion = Portion::of(MOST_BYTES, MOST_BYTES);
         portion.answered(100, Duration::from_secs(5));
         assert_eq!(portion.bytes(), MOST_BYTES);

@@ -6,7 +6,7 @@ use super::{
     appending::Appender,
     greeting::Lane,
     messages::{Append, AppendOutcome, Question, Reply, Transfer, TransferRejection, unreachable},
-    multiplexed::{LinkFault, jittered},
+    multiplexed::{LinkError, jittered},
     sending_snapshot,
 };
 use crate::{
@@ -121,7 +121,7 @@ async fn ask(
     match link.ask(question, Bytes::new(), deadline).await {
         Ok((Reply::Refused(refusal), _)) => Err(unreachable(refusal)),
         Ok((reply, _)) => Ok(reply),
-        Err(fault @ LinkFault::Unreachable(_)) => Err(unreachable(fault)),
+        Err(fault @ LinkError::Unreachable(_)) => Err(unreachable(fault)),
         Err(fault) => Err(RPCError::Network(NetworkError::from_string(fault))),
     }
 }

@@ -56,7 +56,7 @@ pub(crate) async fn receive(transport: &Arc<Transport>, mut connection: Connecti
     connection.writer.flush().await
 }
 
-struct Received {
+struct ReceivedSnapshot {
     vote: Vote,
     meta: SnapshotMeta,
     data: SnapshotData,
@@ -68,7 +68,10 @@ impl From<io::Error> for Refusal {
     }
 }
 
-async fn receive_files(transport: &Arc<Transport>, connection: &mut Connection) -> Result<Received, Refusal> {
+async fn receive_files(
+    transport: &Arc<Transport>,
+    connection: &mut Connection,
+) -> Result<ReceivedSnapshot, Refusal> {
     let malformed = |what: &str| Refusal::Snapshot(what.to_owned());
     let SnapshotFrame::Begin {
         vote,
@@ -141,7 +144,7 @@ async fn receive_files(transport: &Arc<Transport>, connection: &mut Connection) 
     let directory = data.directory().to_owned();
     let directory = off_thread(move || File::open(directory)).await?;
     sync(directory, |reason| transport.host.disk_failed(reason)).await?;
-    Ok(Received {
+    Ok(ReceivedSnapshot {
         vote: vote.into(),
         meta,
         data,
@@ -152,7 +155,7 @@ async fn receive_files(transport: &Arc<Transport>, connection: &mut Connection) 
 async fn conclude(
     transport: &Transport,
     connection: &mut Connection,
-    received: Received,
+    received: ReceivedSnapshot,
 ) -> io::Result<SnapshotAnswer> {
     let concluding = verify_and_install(transport, received);
     tokio::pin!(concluding);
@@ -172,8 +175,8 @@ async fn conclude(
     }
 }
 
-async fn verify_and_install(transport: &Transport, received: Received) -> Result<Vote, Refusal> {
-    let Received { vote, meta, data } = received;
+async fn verify_and_install(transport: &Transport, received: ReceivedSnapshot) -> Result<Vote, Refusal> {
+    let ReceivedSnapshot { vote, meta, data } = received;
     let verified = transport.host.verify_snapshot(meta.clone(), data.clone()).await;
     verified.map_err(|error| match error.kind() {
         io::ErrorKind::InvalidData => Refusal::SnapshotDisproved(error.to_string()),
@@ -221,7 +224,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_failed_sync_is_told_as_the_disks_failure() {
+    async fn a_failed_sync_is_reported_as_a_disk_failure() {
         let folder = tempfile::tempdir().unwrap();
         let told = std::cell::RefCell::new(Vec::new());
         let tell = |reason: &str| told.borrow_mut().push(reason.to_owned());

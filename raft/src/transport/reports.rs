@@ -10,7 +10,7 @@ use std::{
 
 /// The current problem for each peer and subject. The number of configured peers bounds its size.
 #[derive(Default)]
-pub(crate) struct Reports {
+pub(crate) struct PeerProblems {
     present: Mutex<BTreeMap<(String, Subject), String>>,
 }
 
@@ -25,7 +25,7 @@ pub(crate) enum Subject {
     Reverted,
 }
 
-impl Reports {
+impl PeerProblems {
     /// Records a problem, and returns whether it differs from the previous one.
     pub fn is_news(&self, peer: &str, subject: Subject, reason: &str) -> bool {
         let mut present = self.present.lock().unwrap_or_else(PoisonError::into_inner);
@@ -50,7 +50,7 @@ mod tests {
 
     #[test]
     fn a_reason_is_news_once_until_it_changes_or_is_gone() {
-        let reports = Reports::default();
+        let reports = PeerProblems::default();
         let news = |peer, reason| reports.is_news(peer, Subject::SendingSnapshot, reason);
         assert!(news("a", "full"));
         assert!(!news("a", "full"));

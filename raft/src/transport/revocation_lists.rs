@@ -265,7 +265,7 @@ mod tests {
     }
 
     #[test]
-    fn lists_are_read_and_what_weakens_them_is_said() {
+    fn lists_are_read_with_warnings() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("lists.pem");
         let (ours, other, namesake) = (authority("ours"), authority("other"), authority("ours"));
@@ -324,7 +324,7 @@ mod tests {
 
     /// As after a CA was renewed with a new key, and restarted its serial numbers.
     #[test]
-    fn a_list_is_about_what_its_own_key_signed_whatever_the_name() {
+    fn a_list_applies_only_to_certificates_signed_by_its_key() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("lists.pem");
         let (old, new) = (authority("ours"), authority("ours"));

@@ -10,7 +10,7 @@ use super::{
     messages::{Refusal, SnapshotAnswer, SnapshotFrame, unreachable},
     portion::Portion,
     reports::Subject,
-    snapshots_sent::Sending,
+    snapshots_sent::TransferGuard,
 };
 use crate::{
     metric_definitions as metric,
@@ -53,7 +53,7 @@ pub(crate) async fn send(
         .await
         .map_err(unreachable)?;
     let total_bytes = snapshot.snapshot.files().iter().map(|file| file.size_bytes).sum();
-    let mut conversation = Conversation {
+    let mut conversation = SnapshotSender {
         connection,
         step_deadline,
         portion: Portion::least(CHUNK_BYTES),
@@ -83,7 +83,7 @@ pub(crate) async fn send(
     let refusal = error.get_ref().and_then(|source| source.downcast_ref());
     if let Some(Refusal::SnapshotDisproved(_)) = refusal {
         transport.host.snapshot_disproved();
-        look_for_the_fault(transport, meta, data).await;
+        diagnose_rejected_snapshot(transport, meta, data).await;
     }
     if let Some(Refusal::SnapshotDisproved(_) | Refusal::Snapshot(_)) = refusal {
         tokio::time::sleep(REFUSED_PAUSE).await;
@@ -94,7 +94,7 @@ pub(crate) async fn send(
 /// Verifies this node's snapshot after the receiver rejected it as invalid. The fault may be in the
 /// receiver's disk or memory, and a new snapshot would then not help. One verification is enough, because the
 /// files' checksums are checked on every send.
-async fn look_for_the_fault(transport: &Transport, meta: SnapshotMeta, data: SnapshotData) {
+async fn diagnose_rejected_snapshot(transport: &Transport, meta: SnapshotMeta, data: SnapshotData) {
     if data.is_verified() {
         return;
     }
@@ -108,14 +108,14 @@ async fn look_for_the_fault(transport: &Transport, meta: SnapshotMeta, data: Sna
     }
 }
 
-struct Conversation {
+struct SnapshotSender {
     connection: Connection,
     step_deadline: Duration,
     portion: Portion,
-    sending: Sending,
+    sending: TransferGuard,
 }
 
-impl Conversation {
+impl SnapshotSender {
     async fn send(&mut self, vote: Vote, snapshot: SnapshotOf<LogTypes, SnapshotData>) -> io::Result<Vote> {
         let data = snapshot.snapshot;
         let files = data
@@ -274,7 +274,7 @@ mod tests {
             (split(Box::new(near) as Box<dyn ByteStream>), split(link));
         let (far_read, far_write) = split(far);
         let (end_read, end_write) = split(link_end);
-        let mut conversation = Conversation {
+        let mut conversation = SnapshotSender {
             connection: Connection {
                 peer: Peer {
                     name: "n2".into(),

@@ -9,7 +9,7 @@
 
 use super::{
     Transport,
-    connection::{ConnectFault, Connection, Writer, accept},
+    connection::{ConnectError, Connection, Writer, accept},
     endpoint::Endpoint,
     greeting::Lane,
     messages::{Answer, Append, AppendAnswer, AppendFrame, Question, Refusal, Reply, Request, Transfer},
@@ -34,7 +34,7 @@ use tokio::{
 /// The maximum number of authenticated connections. Each peer needs four.
 const CONNECTIONS: usize = 256;
 /// The maximum number of connections that have not completed the greeting.
-const STRANGERS: usize = 256;
+const PENDING_HANDSHAKES_MAX: usize = 256;
 /// The maximum number of concurrent requests on one multiplexed connection.
 const REQUESTS: usize = 1024;
 /// The maximum bytes of appends per connection that have been read but are not durable yet.
@@ -45,7 +45,7 @@ const ROOM_DEADLINE: Duration = Duration::from_secs(30);
 /// Accepts connections until the transport stops.
 pub(crate) async fn serve(transport: Arc<Transport>, mut listener: Box<dyn Listener>) {
     let connections = Arc::new(Semaphore::new(CONNECTIONS));
-    let mut strangers = Strangers::default();
+    let mut strangers = PendingHandshakes::default();
     loop {
         match listener.accept().await {
             Ok(incoming) => {
@@ -76,16 +76,16 @@ pub(crate) async fn serve(transport: Arc<Transport>, mut listener: Box<dyn Liste
 static REPORTS: ReportsByKind = ReportsByKind::new();
 
 /// Logs why a connection was rejected. Unauthenticated ones get at most one line per minute and kind.
-fn refused(from: &str, fault: &ConnectFault) {
+fn refused(from: &str, fault: &ConnectError) {
     let kind = match fault {
-        ConnectFault::Refused { .. } | ConnectFault::RefusedBy { .. } => {
+        ConnectError::Refused { .. } | ConnectError::RefusedBy { .. } => {
             tracing::warn!(%from, reason = %fault, "a node's connection was refused");
             return;
         }
-        ConnectFault::Certificate(_) | ConnectFault::OtherNode { .. } => "certificate",
-        ConnectFault::Io(error) if error.kind() == io::ErrorKind::PermissionDenied => "certificate",
-        ConnectFault::TooMany | ConnectFault::Displaced => "too many",
-        ConnectFault::Io(_) | ConnectFault::TimedOut => "broken off",
+        ConnectError::Certificate(_) | ConnectError::OtherNode { .. } => "certificate",
+        ConnectError::Io(error) if error.kind() == io::ErrorKind::PermissionDenied => "certificate",
+        ConnectError::TooMany | ConnectError::Displaced => "too many",
+        ConnectError::Io(_) | ConnectError::TimedOut => "broken off",
     };
     match REPORTS.count(kind, Instant::now()) {
         Some(times) if kind == "certificate" => {
@@ -100,18 +100,18 @@ fn refused(from: &str, fault: &ConnectFault) {
 
 /// The connections that have not completed the greeting, oldest first.
 #[derive(Default)]
-struct Strangers {
+struct PendingHandshakes {
     here: VecDeque<oneshot::Sender<()>>,
 }
 
-impl Strangers {
+impl PendingHandshakes {
     /// Registers a connection. The returned receiver completes if it is evicted, and must be dropped after
     /// the greeting.
     fn admit(&mut self) -> oneshot::Receiver<()> {
-        if self.here.len() >= STRANGERS {
+        if self.here.len() >= PENDING_HANDSHAKES_MAX {
             self.here.retain(|stranger| !stranger.is_closed());
         }
-        if self.here.len() >= STRANGERS {
+        if self.here.len() >= PENDING_HANDSHAKES_MAX {
             self.here.pop_front();
         }
         let (stays, displaced) = oneshot::channel();
@@ -124,11 +124,11 @@ async fn greet(
     transport: &Arc<Transport>,
     incoming: Incoming,
     displaced: oneshot::Receiver<()>,
-) -> Result<(Lane, Connection), ConnectFault> {
+) -> Result<(Lane, Connection), ConnectError> {
     tokio::select! {
         biased;
         accepted = accept(transport, incoming) => accepted,
-        _ = displaced => Err(ConnectFault::Displaced),
+        _ = displaced => Err(ConnectError::Displaced),
     }
 }
 
@@ -137,10 +137,10 @@ async fn serve_connection(
     lane: Lane,
     connection: Connection,
     connections: Arc<Semaphore>,
-) -> Result<(), ConnectFault> {
+) -> Result<(), ConnectError> {
     let _place = connections
         .try_acquire_owned()
-        .map_err(|_| ConnectFault::TooMany)?;
+        .map_err(|_| ConnectError::TooMany)?;
     tracing::debug!(peer = %connection.peer.name, ?lane, "a node connected");
     let served = match lane {
         Lane::Control | Lane::Service => serve_questions(transport, connection).await,
@@ -290,7 +290,7 @@ async fn raft_reply(
 }
 
 /// The responses that an append connection's writer sends, in order.
-enum Outgoing {
+enum AppendResponse {
     /// The outcomes of a session's requests.
     Session {
         session: u64,
@@ -324,7 +324,7 @@ async fn serve_appends(transport: &Arc<Transport>, connection: Connection) -> io
             if present.as_ref().is_none_or(|present| present.session != session) {
                 let Some(raft) = transport.host.raft() else {
                     let refusal = Refusal::Unformed;
-                    send(&outgoing, Outgoing::Refused { session, refusal }).await?;
+                    send(&outgoing, AppendResponse::Refused { session, refusal }).await?;
                     continue;
                 };
                 let (started, outcomes) = AppendSession::start(session, &raft, &window);
@@ -333,7 +333,7 @@ async fn serve_appends(transport: &Arc<Transport>, connection: Connection) -> io
             }
             let Some(open) = &mut present else { continue };
             if let Some(refusal) = open.append(transport, append, body, &window).await? {
-                send(&outgoing, Outgoing::Refused { session, refusal }).await?;
+                send(&outgoing, AppendResponse::Refused { session, refusal }).await?;
             }
         }
     };
@@ -344,7 +344,7 @@ async fn serve_appends(transport: &Arc<Transport>, connection: Connection) -> io
     }
 }
 
-async fn send(outgoing: &mpsc::Sender<Outgoing>, message: Outgoing) -> io::Result<()> {
+async fn send(outgoing: &mpsc::Sender<AppendResponse>, message: AppendResponse) -> io::Result<()> {
     room(outgoing.send(message)).await
 }
 
@@ -373,7 +373,7 @@ struct Input {
 }
 
 impl AppendSession {
-    fn start(session: u64, raft: &Endpoint, window: &Arc<Semaphore>) -> (Self, Outgoing) {
+    fn start(session: u64, raft: &Endpoint, window: &Arc<Semaphore>) -> (Self, AppendResponse) {
         let (requests, mut requested) = mpsc::channel(1);
         // Effectively bounded, because each element holds a permit of the window.
         let (sized, sizes) = mpsc::unbounded_channel();
@@ -383,7 +383,7 @@ impl AppendSession {
             requests,
             sizes: sized,
         });
-        let outgoing = Outgoing::Session {
+        let outgoing = AppendResponse::Session {
             session,
             outcomes,
             window: Arc::clone(window),
@@ -421,10 +421,10 @@ impl AppendSession {
     }
 }
 
-async fn write_outcomes(mut writer: Writer, mut outgoing: mpsc::Receiver<Outgoing>) -> io::Result<()> {
+async fn write_outcomes(mut writer: Writer, mut outgoing: mpsc::Receiver<AppendResponse>) -> io::Result<()> {
     while let Some(message) = outgoing.recv().await {
         match message {
-            Outgoing::Session {
+            AppendResponse::Session {
                 session,
                 mut outcomes,
                 window: _window,
@@ -437,7 +437,7 @@ async fn write_outcomes(mut writer: Writer, mut outgoing: mpsc::Receiver<Outgoin
                     write_outcome(&mut writer, AppendAnswer { session, outcome }).await?;
                 }
             }
-            Outgoing::Refused { session, refusal } => {
+            AppendResponse::Refused { session, refusal } => {
                 let outcome = Err(refusal);
                 write_outcome(&mut writer, AppendAnswer { session, outcome }).await?;
             }
@@ -458,9 +458,9 @@ mod tests {
 
     /// A peer that greets promptly gets in, however many connections stay silent.
     #[test]
-    fn who_has_been_silent_for_longest_makes_room() {
-        let mut strangers = Strangers::default();
-        let mut here: VecDeque<_> = (0..STRANGERS).map(|_| strangers.admit()).collect();
+    fn the_oldest_pending_handshake_is_evicted() {
+        let mut strangers = PendingHandshakes::default();
+        let mut here: VecDeque<_> = (0..PENDING_HANDSHAKES_MAX).map(|_| strangers.admit()).collect();
         let greeted = here.pop_front();
         drop(greeted);
         here.push_back(strangers.admit());
@@ -472,7 +472,7 @@ mod tests {
         let displaced = here
             .iter_mut()
             .map(|one| one.try_recv() == Err(TryRecvError::Closed));
-        let expected = (0..STRANGERS).map(|number| number == 0);
+        let expected = (0..PENDING_HANDSHAKES_MAX).map(|number| number == 0);
         assert!(displaced.eq(expected));
         drop(newest);
     }

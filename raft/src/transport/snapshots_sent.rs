@@ -20,14 +20,14 @@ pub struct SnapshotProgress {
 pub(crate) struct SnapshotsSent(Arc<Mutex<BTreeMap<RaftId, SnapshotProgress>>>);
 
 /// A guard that lists one transfer until it is dropped.
-pub(crate) struct Sending {
+pub(crate) struct TransferGuard {
     transfers: SnapshotsSent,
     receiver: Option<RaftId>,
 }
 
 impl SnapshotsSent {
     /// Registers a transfer. There is at most one per receiver.
-    pub fn begin(&self, receiver: Option<RaftId>, total_bytes: u64) -> Sending {
+    pub fn begin(&self, receiver: Option<RaftId>, total_bytes: u64) -> TransferGuard {
         if let Some(receiver) = receiver {
             let progress = SnapshotProgress {
                 sent_bytes: 0,
@@ -35,7 +35,7 @@ impl SnapshotsSent {
             };
             self.change(|transfers| transfers.insert(receiver, progress));
         }
-        Sending {
+        TransferGuard {
             transfers: self.clone(),
             receiver,
         }
@@ -51,7 +51,7 @@ impl SnapshotsSent {
     }
 }
 
-impl Sending {
+impl TransferGuard {
     /// Adds acknowledged bytes.
     pub fn sent(&self, bytes: u64) {
         self.transfers.change(|transfers| {
@@ -62,7 +62,7 @@ impl Sending {
     }
 }
 
-impl Drop for Sending {
+impl Drop for TransferGuard {
     fn drop(&mut self) {
         if let Some(receiver) = self.receiver {
             self.transfers.change(|transfers| transfers.remove(&receiver));

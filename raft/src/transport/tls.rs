@@ -140,7 +140,7 @@ impl NodeTls {
     /// The error says which file is unusable, and why.
     pub fn load(files: TlsFiles, own: CertifiedName) -> Result<Self, CertificateFault> {
         let current = Configurations::load(&files, &own)?;
-        current.say_remarks();
+        current.log_warnings();
         let current = RwLock::new(current);
         Ok(Self { files, own, current })
     }
@@ -151,7 +151,7 @@ impl NodeTls {
     /// A file is unusable. The old certificates then stay in use.
     pub fn reload(&self) -> Result<(), CertificateFault> {
         let loaded = Configurations::load(&self.files, &self.own)?;
-        loaded.say_remarks();
+        loaded.log_warnings();
         let mut current = self.current.write().unwrap_or_else(PoisonError::into_inner);
         std::mem::replace(&mut *current, loaded).replaced.cancel();
         Ok(())
@@ -221,7 +221,7 @@ pub fn certified_name(certificate: &CertificateDer<'_>) -> Result<CertifiedName,
 }
 
 /// The end of a certificate's validity period.
-fn end_of_time(certificate: &CertificateDer<'_>) -> Result<SystemTime, NameFault> {
+fn expiry_time(certificate: &CertificateDer<'_>) -> Result<SystemTime, NameFault> {
     let (_, parsed) = X509Certificate::from_der(certificate).map_err(|_| NameFault::Malformed)?;
     let seconds = u64::try_from(parsed.validity().not_after.timestamp()).unwrap_or(0);
     Ok(SystemTime::UNIX_EPOCH + Duration::from_secs(seconds))
@@ -278,7 +278,7 @@ impl Configurations {
     /// The peer's certificate names no node.
     pub fn in_force(&self, chain: Option<&[CertificateDer<'_>]>, peer: &str) -> Result<InForce, NameFault> {
         let end_entity = chain.and_then(|chain| chain.first()).ok_or(NameFault::Missing)?;
-        let ends = end_of_time(end_entity)?;
+        let ends = expiry_time(end_entity)?;
         self.certificates.note_node_key(&public_key(end_entity)?);
         let shown = self.certificates.in_use(
             Fingerprint::of(end_entity),
@@ -289,7 +289,7 @@ impl Configurations {
         Ok(InForce::begin(&self.replaced, self.expires.min(ends)).unless_revoked(shown))
     }
 
-    fn say_remarks(&self) {
+    fn log_warnings(&self) {
         for remark in &self.lists.remarks {
             tracing::warn!("{remark}");
         }
@@ -360,7 +360,7 @@ impl Configurations {
             (Ok(()), Ok(())) => None,
         };
         let unnamed = |fault: NameFault| TlsError::General(fault.to_string());
-        let expires = end_of_time(&chain[0]).map_err(unnamed)?;
+        let expires = expiry_time(&chain[0]).map_err(unnamed)?;
         let name = certified_name(&chain[0]).map_err(unnamed)?.to_string();
         certificates.note_node_key(&public_key(&chain[0]).map_err(unnamed)?);
         let own = certificates.in_use(Fingerprint::of(&chain[0]), name, ShownBy::Itself, expires);
@@ -547,12 +547,12 @@ mod tests {
     }
 
     #[test]
-    fn a_certificate_says_when_its_time_ends() {
+    fn the_expiry_is_read_from_the_certificate() {
         let mut params = CertificateParams::default();
         params.not_after = rcgen::date_time_ymd(2021, 1, 1);
         let signed = params.self_signed(&KeyPair::generate().unwrap()).unwrap();
         let end = SystemTime::UNIX_EPOCH + Duration::from_secs(1_609_459_200);
-        assert_eq!(end_of_time(signed.der()), Ok(end));
+        assert_eq!(expiry_time(signed.der()), Ok(end));
     }
 
     #[test]

@@ -82,7 +82,7 @@ async fn certificates_are_reloaded_and_a_bad_file_keeps_the_old() {
 /// Rotates the CA in a running cluster: trust both, load new certificates, then remove the old CA. A node
 /// that still has an old certificate is disconnected until it loads a new one.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_new_authority_is_taken_up_and_the_old_one_withdrawn() {
+async fn the_ca_can_be_rotated_in_a_running_cluster() {
     let cluster = TestCluster::formed(3).await;
     let leader = cluster.leader().await;
     let (old, new) = (&cluster.authority, Authority::new());
@@ -146,7 +146,7 @@ async fn propose_among(cluster: &TestCluster, names: &[&String]) -> u64 {
 
 /// Each node is both a server and a client, so it does not load a certificate that fails in either role.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_peers_would_refuse_is_refused_at_once_and_the_old_stays() {
+async fn a_reload_rejects_a_certificate_that_peers_would_reject() {
     use rcgen::ExtendedKeyUsagePurpose::{ClientAuth, ServerAuth};
     let cluster = TestCluster::formed(1).await;
     let files = cluster.options("n1").tls;
@@ -211,7 +211,7 @@ fn a_node_that_is_alone_needs_a_servers_certificate_only() {
 
 /// A certificate that proves no node of this cluster is refused by the other side's handshake.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn strangers_are_refused_in_the_handshake() {
+async fn foreign_certificates_are_rejected_in_the_handshake() {
     use rustls::{ClientConfig, version::TLS13};
     use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName, pem::PemObject};
     use std::sync::Arc;

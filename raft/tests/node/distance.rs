@@ -1,6 +1,6 @@
 //! Tests with high latency and low bandwidth between nodes.
 
-use crate::support::{PATIENCE, Quality, TestCluster, of_a_short_log, soon};
+use crate::support::{Quality, TEST_TIMEOUT, TestCluster, of_a_short_log, soon};
 use conclave_raft::node::{MembershipChange, RaftStatus};
 use std::time::Duration;
 use tokio::time::{Instant, timeout};
@@ -40,7 +40,9 @@ async fn propose(cluster: &TestCluster, payload: &'static str) {
             }
         }
     };
-    timeout(PATIENCE, proposing).await.expect("it is applied in time");
+    timeout(TEST_TIMEOUT, proposing)
+        .await
+        .expect("it is applied in time");
 }
 
 fn round_trip(milliseconds: u64) -> Quality {
@@ -51,7 +53,7 @@ fn round_trip(milliseconds: u64) -> Quality {
 }
 
 /// Asserts that the leader keeps its term for a while, and then commits a proposal and hears from every member.
-async fn assert_calm(cluster: &TestCluster) {
+async fn assert_stable_leader(cluster: &TestCluster) {
     propose(cluster, "a").await;
     let leader = cluster.leader().await;
     let term = cluster.status(&leader).term;
@@ -92,54 +94,54 @@ async fn assert_quick_failover(cluster: &mut TestCluster, election_timeout_max: 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn near_nodes_replace_their_leader_within_a_moment() {
     let mut cluster = formed_at(|_| {}).await;
-    assert_calm(&cluster).await;
+    assert_stable_leader(&cluster).await;
     assert_quick_failover(&mut cluster, Duration::from_millis(150)).await;
     cluster.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nodes_60_ms_apart_are_calm() {
-    far_nodes_are_calm(60).await;
+async fn nodes_60_ms_apart_keep_a_stable_leader() {
+    distant_nodes_keep_a_stable_leader(60).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nodes_150_ms_apart_are_calm() {
-    far_nodes_are_calm(150).await;
+async fn nodes_150_ms_apart_keep_a_stable_leader() {
+    distant_nodes_keep_a_stable_leader(150).await;
 }
 
-async fn far_nodes_are_calm(milliseconds: u64) {
+async fn distant_nodes_keep_a_stable_leader(milliseconds: u64) {
     let mut cluster = formed_at(|cluster| cluster.change_links(round_trip(milliseconds))).await;
-    assert_calm(&cluster).await;
+    assert_stable_leader(&cluster).await;
     // Six round trips, which the links make somewhat longer than they are set to.
     assert_quick_failover(&mut cluster, Duration::from_millis(milliseconds) * 10).await;
     cluster.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn one_far_node_is_heard_and_disturbs_nobody() {
+async fn one_distant_node_causes_no_elections() {
     let far = |cluster: &TestCluster| {
         for near in ["n1", "n2"] {
             cluster.change_link(near, "n3", round_trip(150));
         }
     };
     let cluster = formed_at(far).await;
-    assert_calm(&cluster).await;
+    assert_stable_leader(&cluster).await;
     // The cluster also stays stable when the distant node is the leader.
     let leader = cluster.leader().await;
     let to = Some(cluster.raft_id("n3"));
     let node = &cluster.node(&leader).raft;
-    let led = node.transfer_leadership(to, Instant::now() + PATIENCE).await;
+    let led = node.transfer_leadership(to, Instant::now() + TEST_TIMEOUT).await;
     led.expect("it is let lead");
-    assert_calm(&cluster).await;
+    assert_stable_leader(&cluster).await;
     assert_eq!(cluster.leader().await, "n3");
     cluster.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nodes_that_come_to_be_far_apart_calm_down() {
+async fn the_cluster_stabilizes_after_latency_rises() {
     let cluster = formed_at(|_| {}).await;
     cluster.change_links(round_trip(100));
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TEST_TIMEOUT;
     for name in cluster.nodes.keys() {
         let node = &cluster.node(name).raft;
         while node.election_timeout() < Duration::from_millis(580) {
@@ -147,7 +149,7 @@ async fn nodes_that_come_to_be_far_apart_calm_down() {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     }
-    assert_calm(&cluster).await;
+    assert_stable_leader(&cluster).await;
     cluster.stop().await;
 }
 
@@ -160,7 +162,7 @@ async fn far_nodes_whose_last_link_is_busy_go_on() {
     let leader = cluster.leader().await;
     cluster.kill(&leader).await;
     cluster.change_links(round_trip(500));
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TEST_TIMEOUT;
     for node in cluster.nodes.values() {
         // Six times the maximum round trip of 400 ms.
         while node.raft.election_timeout() < Duration::from_millis(2400) {
@@ -173,7 +175,7 @@ async fn far_nodes_whose_last_link_is_busy_go_on() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_far_learner_slows_down_nobody_and_is_heard_and_let_vote() {
+async fn a_distant_learner_does_not_slow_the_voters_and_can_be_promoted() {
     let mut cluster = formed_at(|_| {}).await;
     let former = cluster.raft_id("n3");
     cluster.wipe("n3").await;
@@ -190,7 +192,7 @@ async fn a_far_learner_slows_down_nobody_and_is_heard_and_let_vote() {
     let is_let_in = |status: &RaftStatus| status.raft_id.is_some_and(|raft_id| raft_id != former);
     cluster.wait("n3", "an id", is_let_in).await;
     let raft_id = cluster.raft_id("n3");
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TEST_TIMEOUT;
     let far = Duration::from_millis(900);
     while !node.round_trips().contains_key(&raft_id) || cluster.node("n3").raft.election_timeout() < far {
         assert!(Instant::now() < deadline, "{:?}", node.round_trips());
@@ -204,13 +206,13 @@ async fn a_far_learner_slows_down_nobody_and_is_heard_and_let_vote() {
         assert!(Instant::now() < deadline, "{refused}");
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
-    assert_calm(&cluster).await;
+    assert_stable_leader(&cluster).await;
     assert!(node.election_timeout() >= far);
     cluster.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_follower_catches_up_over_a_link_that_carries_little() {
+async fn a_follower_catches_up_over_a_slow_link() {
     let mut cluster = formed_at(|_| {}).await;
     cluster.kill("n3").await;
     let payload = "x".repeat(10_000);

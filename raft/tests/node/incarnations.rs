@@ -127,7 +127,7 @@ async fn a_wiped_node_takes_its_predecessors_place() {
 /// The first configured node may be removed or partitioned, so the joining node asks the next one and follows
 /// its redirect.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_wiped_node_asks_the_others_in_turn_and_whoever_leads() {
+async fn a_wiped_node_tries_each_member_and_follows_redirects() {
     let mut cluster = TestCluster::formed(3).await;
     cluster.admit();
     let leader = cluster.leader().await;
@@ -402,7 +402,7 @@ async fn formation_goes_on_after_crashes_at_any_step() {
 
 /// Stalls the bootstrap: the first node has proposed and the second has accepted, but the third rejects the
 /// proposal because its configuration differs.
-async fn standing_between_accepting_and_initialising() -> (TestCluster, ClusterId) {
+async fn stalled_between_accepting_and_initialising() -> (TestCluster, ClusterId) {
     let mut cluster = TestCluster::configure(3);
     cluster.start("n1").await;
     cluster.start("n2").await;
@@ -431,7 +431,7 @@ fn cluster_ids(cluster: &TestCluster) -> Vec<Option<ClusterId>> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nodes_killed_between_accepting_and_initialising_go_on() {
-    let (mut cluster, id) = standing_between_accepting_and_initialising().await;
+    let (mut cluster, id) = stalled_between_accepting_and_initialising().await;
     cluster.kill("n2").await;
     cluster.start("n2").await;
     let again = cluster
@@ -455,7 +455,7 @@ async fn nodes_killed_between_accepting_and_initialising_go_on() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_wiped_between_accepting_and_initialising_joins() {
     for _ in 0..ATTEMPTS {
-        let (mut cluster, id) = standing_between_accepting_and_initialising().await;
+        let (mut cluster, id) = stalled_between_accepting_and_initialising().await;
         cluster.admit();
         cluster.kill("n3").await;
         cluster.wipe("n2").await;
@@ -514,7 +514,7 @@ async fn a_node_that_hears_of_its_own_cluster_asks_for_no_other_id() {
 /// that node.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_proposer_wiped_before_initialising_proposes_nothing_else() {
-    let (mut cluster, id) = standing_between_accepting_and_initialising().await;
+    let (mut cluster, id) = stalled_between_accepting_and_initialising().await;
     cluster.wipe("n1").await;
     correct_the_third(&mut cluster).await;
     cluster.start("n1").await;

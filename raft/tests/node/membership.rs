@@ -1,6 +1,6 @@
 //! Tests of membership changes, leadership transfer, snapshot transfer and full disks.
 
-use crate::support::{PATIENCE, TestCluster, of_a_short_log, soon};
+use crate::support::{TEST_TIMEOUT, TestCluster, of_a_short_log, soon};
 use bytes::Bytes;
 use conclave_raft::{
     identity::{NodeRecord, RaftId},
@@ -220,7 +220,10 @@ async fn refused_once(bad_at_its_sender: bool) {
     node.journal.disproves.store(1, Ordering::SeqCst);
     cluster.nodes.insert(behind.clone(), node);
     let doubted = doubts.wait_for(|doubts| *doubts > 0);
-    tokio::time::timeout(PATIENCE, doubted).await.unwrap().unwrap();
+    tokio::time::timeout(TEST_TIMEOUT, doubted)
+        .await
+        .unwrap()
+        .unwrap();
     assert_eq!(cluster.status(&behind).halted, None);
     cluster.applied(&behind, last).await;
     assert_eq!(cluster.node(&behind).journal.proposals().len(), 100);
@@ -295,7 +298,7 @@ async fn a_full_disk_hands_over_and_resumes_by_itself() {
 /// Waits until the leader's view of a member's disk satisfies `is`.
 async fn disk_is_known(cluster: &TestCluster, name: &str, is: impl Fn(&MemberDisk) -> bool) {
     let raft_id = cluster.status(name).raft_id.expect("a member has an id");
-    let end = tokio::time::Instant::now() + PATIENCE;
+    let end = tokio::time::Instant::now() + TEST_TIMEOUT;
     loop {
         let leader = cluster.leader().await;
         let disk = cluster.node(&leader).raft.disks().remove(&raft_id);
@@ -308,7 +311,7 @@ async fn disk_is_known(cluster: &TestCluster, name: &str, is: impl Fn(&MemberDis
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn full_disks_take_what_frees_them() {
+async fn full_disks_accept_entries_that_free_space() {
     let cluster = TestCluster::formed(3).await;
     cluster.propose("a").await;
     for name in ["n1", "n2", "n3"] {
@@ -498,7 +501,7 @@ async fn an_ordinary_entry_does_not_hold_up_what_frees_full_disks() {
         cluster.node(name).raft.set_may_lead(true);
         cluster.free_space(name, 1_000_000);
     }
-    timeout(PATIENCE, async {
+    timeout(TEST_TIMEOUT, async {
         loop {
             let leader = cluster.leader().await;
             let node = &cluster.node(&leader).raft;
@@ -527,7 +530,7 @@ async fn a_leader_with_space_looks_at_its_followers_disks() {
         cluster.free_space(name, 1500);
     }
     let node = &cluster.node(&leader).raft;
-    timeout(PATIENCE, async {
+    timeout(TEST_TIMEOUT, async {
         while node.takes_ordinary_entries() {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }

@@ -1,6 +1,6 @@
 //! Tests of bootstrap, replication and failover.
 
-use crate::support::{PATIENCE, TestCluster, soon};
+use crate::support::{TEST_TIMEOUT, TestCluster, soon};
 use bytes::Bytes;
 use conclave_raft::node::{ProposeError, Role};
 use std::time::Duration;
@@ -225,6 +225,6 @@ async fn a_leader_whom_nobody_answers_stops_without_waiting() {
         .await;
     let node = cluster.nodes.remove(&leader).unwrap();
     // Retrying a leadership transfer for the whole grace period would take far longer.
-    let stopped = node.raft.shutdown(PATIENCE * 10);
-    assert!(tokio::time::timeout(PATIENCE, stopped).await.is_ok());
+    let stopped = node.raft.shutdown(TEST_TIMEOUT * 10);
+    assert!(tokio::time::timeout(TEST_TIMEOUT, stopped).await.is_ok());
 }

@@ -232,7 +232,7 @@ async fn purged_entries_give_their_space_back() {
 }
 
 #[tokio::test]
-async fn what_a_stopping_node_does_not_give_back_the_next_start_does() {
+async fn the_next_start_reclaims_space_left_at_shutdown() {
     let folder = tempfile::tempdir().unwrap();
     with_segments(folder.path()).await;
     let engine = Arc::new(SegmentEngine::open(folder.path()).unwrap());

@@ -115,7 +115,7 @@ async fn concurrent_appends_share_one_sync_and_are_readable_before_it() {
 }
 
 #[tokio::test]
-async fn what_is_committed_is_written_with_the_next_entries_or_at_the_end() {
+async fn the_commit_index_is_written_with_the_next_append_or_at_shutdown() {
     let committed = |index| Some(LogId::new_term_index(1, index));
     let engine = SimulatedEngine::default();
     let mut store = open(&engine);
@@ -327,7 +327,7 @@ async fn nothing_is_purged_before_the_state_is_durable() {
 
 /// After a snapshot is installed, the log has no entries, only the position at which it continues.
 #[tokio::test]
-async fn where_the_log_goes_on_after_a_snapshot_survives_a_power_cut() {
+async fn the_log_position_after_a_snapshot_survives_a_power_cut() {
     let engine = SimulatedEngine::default();
     let mut store = open(&engine);
     append(&mut store, vec![proposal(1, 0, "a"), proposal(1, 1, "b")])

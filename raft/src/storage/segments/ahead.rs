@@ -34,7 +34,7 @@ const PORTION_BYTES: usize = 512 * 1024;
 const PAUSE: Duration = Duration::from_millis(20);
 
 /// Preallocates one segment at a time. Dropping it cancels the work and removes an unused segment.
-pub(super) struct Ahead {
+pub(super) struct Preallocator {
     shared: Arc<Shared>,
     thread: Option<JoinHandle<()>>,
 }
@@ -63,7 +63,7 @@ enum Phase {
     Failed(io::Error),
 }
 
-impl Ahead {
+impl Preallocator {
     /// `next` is the number of the first segment to prepare.
     pub(super) fn new(directory: &Path, segment_bytes: u32, next: u32) -> Self {
         let state = State {
@@ -135,7 +135,7 @@ impl Ahead {
     }
 }
 
-impl Drop for Ahead {
+impl Drop for Preallocator {
     fn drop(&mut self) {
         self.shared.ends.store(true, Ordering::Relaxed);
         if let Some(thread) = self.thread.take() {

@@ -17,7 +17,7 @@ use std::{
 
 /// The location of an entry's value. It takes 12 bytes, because a log can have millions of entries.
 #[derive(Clone, Copy)]
-pub(super) struct Place {
+pub(super) struct EntryLocation {
     pub(super) segment: u32,
     pub(super) at: u32,
     pub(super) bytes: u32,
@@ -29,9 +29,9 @@ pub(super) struct Content {
     /// The oldest segment that is still needed.
     pub(super) oldest: u32,
     small: BTreeMap<Bytes, Bytes>,
-    held: Held,
+    held: EntryRange,
     /// The location of each entry, in order.
-    places: VecDeque<Place>,
+    places: VecDeque<EntryLocation>,
 }
 
 impl Content {
@@ -68,7 +68,7 @@ impl Content {
                 if let Some(index) = index_of(key) {
                     self.held.append(index)?;
                     let bytes = u32::try_from(value.len()).ok()?;
-                    self.places.push_back(Place { segment, at, bytes });
+                    self.places.push_back(EntryLocation { segment, at, bytes });
                 } else if key.starts_with(ENTRY_PREFIX) {
                     return None;
                 } else {
@@ -106,8 +106,8 @@ impl Content {
 
     /// Returns what a key range contains now: small values that sort before the entries, the entries, and
     /// small values after them.
-    pub(super) fn within(&self, keys: &Range<Bytes>) -> Found {
-        let mut found = Found::default();
+    pub(super) fn within(&self, keys: &Range<Bytes>) -> RangeContents {
+        let mut found = RangeContents::default();
         if keys.is_empty() {
             return found;
         }
@@ -137,22 +137,22 @@ impl Content {
 
 /// The contents of a key range, in scan order.
 #[derive(Default)]
-pub(super) struct Found {
+pub(super) struct RangeContents {
     pub(super) before: Vec<(Bytes, Bytes)>,
     /// The index of the first of [`Self::places`].
     pub(super) first: u64,
-    pub(super) places: Vec<Place>,
+    pub(super) places: Vec<EntryLocation>,
     pub(super) after: Vec<(Bytes, Bytes)>,
 }
 
 /// The contiguous range of entry indexes in the log.
 #[derive(Clone, Copy, Default)]
-struct Held {
+struct EntryRange {
     first: u64,
     end: u64,
 }
 
-impl Held {
+impl EntryRange {
     /// Returns `None` unless `index` follows the last entry. The first entry may have any index.
     fn append(&mut self, index: u64) -> Option<()> {
         let end = index.checked_add(1)?;

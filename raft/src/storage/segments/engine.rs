@@ -12,7 +12,7 @@ use super::{
     layout::{self, Layout},
     recovery::{look, recover},
     segment::{Segment, named, numbers_in, path_of, remove},
-    takeover::{self, EarlierLog},
+    takeover::{self, LegacyLog},
     writer::{Sizes, Writer},
 };
 use bytes::Bytes;
@@ -49,7 +49,7 @@ impl SegmentDisk {
     pub fn open_to_read(&self) -> io::Result<Arc<dyn LogEngine>> {
         let lock = DirectoryLock::take_by(&self.directory, SegmentEngine::LOCK)?;
         if matches!(Layout::of(&self.directory)?, Layout::RocksDb) {
-            return Ok(Arc::new(EarlierLog::open(&self.directory, lock)?));
+            return Ok(Arc::new(LegacyLog::open(&self.directory, lock)?));
         }
         drop(lock);
         self.open()

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use std::{fs, io, path::Path};
 
 /// The recovered log.
-pub(super) struct Recovered {
+pub(super) struct RecoveredLog {
     pub(super) content: Content,
     /// The newest segment. `end` is the offset for the next frame.
     pub(super) newest: Segment,
@@ -20,7 +20,7 @@ pub(super) struct Recovered {
 }
 
 /// Reads a log and makes all its content durable. `log` is the ID in its frames.
-pub(super) fn recover(directory: &Path, log: u32) -> io::Result<Recovered> {
+pub(super) fn recover(directory: &Path, log: u32) -> io::Result<RecoveredLog> {
     let mut numbers = numbers_in(directory)?;
     // Delete trailing segments that were preallocated and never used. A gap before one is harmless: that was
     // an unused segment too.
@@ -41,8 +41,8 @@ pub(super) fn recover(directory: &Path, log: u32) -> io::Result<Recovered> {
     }
 
     let mut content = Content::default();
-    let mut before: Option<Read> = None;
-    let mut newest: Option<Read> = None;
+    let mut before: Option<LoadedSegment> = None;
+    let mut newest: Option<LoadedSegment> = None;
     for number in first..=last {
         let bytes = read(directory, number)?;
         if let Some(newest) = &newest {
@@ -60,7 +60,7 @@ pub(super) fn recover(directory: &Path, log: u32) -> io::Result<Recovered> {
             tracing::warn!(file = %segment.path().display(), offset = frames.end, "cut off the torn tail of the log");
         }
         let is_closed = frames.is_closed;
-        let read = Some(Read {
+        let read = Some(LoadedSegment {
             segment,
             bytes,
             frames,
@@ -93,7 +93,7 @@ pub(super) fn recover(directory: &Path, log: u32) -> io::Result<Recovered> {
         remove(directory, *number);
     }
     sync_directory(directory)?;
-    Ok(Recovered {
+    Ok(RecoveredLog {
         content,
         end: newest.end(),
         newest: newest.segment,
@@ -129,7 +129,7 @@ fn has_frames(log: u32, number: u32, bytes: &[u8]) -> bool {
 }
 
 /// A segment that was read.
-struct Read {
+struct LoadedSegment {
     segment: Segment,
     bytes: Vec<u8>,
     frames: Frames,
@@ -176,7 +176,7 @@ impl Frames {
     }
 }
 
-impl Read {
+impl LoadedSegment {
     fn end(&self) -> u32 {
         self.frames.end
     }

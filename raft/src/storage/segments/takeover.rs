@@ -57,14 +57,14 @@ pub(super) fn copy_from_rocksdb(directory: &Path, sizes: Sizes, log: u32) -> io:
 }
 
 /// A read-only [`LogEngine`] over a legacy RocksDB log.
-pub(super) struct EarlierLog {
+pub(super) struct LegacyLog {
     directory: PathBuf,
     database: DB,
     // Released last.
     _lock: DirectoryLock,
 }
 
-impl EarlierLog {
+impl LegacyLog {
     pub(super) fn open(directory: &Path, lock: DirectoryLock) -> io::Result<Self> {
         cut_torn_tail(directory)?;
         Ok(Self {
@@ -75,7 +75,7 @@ impl EarlierLog {
     }
 }
 
-impl LogEngine for EarlierLog {
+impl LogEngine for LegacyLog {
     fn location(&self) -> String {
         self.directory.display().to_string()
     }
@@ -300,7 +300,7 @@ mod tests {
     }
 
     #[test]
-    fn a_crash_at_any_step_is_made_good_by_the_next_start() {
+    fn the_next_start_recovers_from_a_crash_at_any_step() {
         let (old, pairs) = left_by_rocksdb();
         let new = tempfile::tempdir().unwrap();
         copy(old.path(), new.path());
@@ -357,7 +357,7 @@ mod tests {
     }
 
     #[test]
-    fn its_torn_tail_is_cut_and_its_damage_refused() {
+    fn a_torn_tail_is_truncated_and_corruption_rejected() {
         let (old, mut pairs) = left_by_rocksdb();
         let path = largest(old.path(), ".log");
         let length = fs::metadata(&path).unwrap().len();
@@ -388,7 +388,7 @@ mod tests {
     }
 
     #[test]
-    fn damage_to_the_copy_is_no_torn_tail_and_costs_no_original() {
+    fn a_corrupt_copy_is_rejected_and_the_original_retained() {
         let (old, _) = left_by_rocksdb();
         let new = tempfile::tempdir().unwrap();
         copy(old.path(), new.path());
@@ -409,7 +409,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_only_reads_leaves_it_to_the_earlier_version() {
+    fn opening_read_only_does_not_migrate() {
         let ((old, pairs), data) = (left_by_rocksdb(), tempfile::tempdir().unwrap());
         let log = data.path().join("log");
         fs::create_dir(&log).unwrap();
@@ -423,7 +423,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_missing_is_refused() {
+    fn missing_files_are_rejected() {
         for ending in [".sst", ".log", "MANIFEST", "CURRENT"] {
             let (old, _) = left_by_rocksdb();
             let gone = names(old.path()).into_iter().filter(|name| name.contains(ending));

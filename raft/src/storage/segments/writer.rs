@@ -2,7 +2,7 @@
 
 use super::{
     super::engine::{Batch, Change, Durability},
-    ahead::Ahead,
+    ahead::Preallocator,
     content::Content,
     frame::{Frame, HEADER_BYTES, Record},
     segment::Segment,
@@ -50,7 +50,7 @@ pub(super) struct Writer {
     is_prepared: bool,
     /// Whether this process has marked the segment as started.
     is_marked: bool,
-    ahead: Ahead,
+    ahead: Preallocator,
     frame: Frame,
     /// Set after a failed write. The disk's content is then unknown, and nothing more is written.
     has_failed: bool,
@@ -78,7 +78,7 @@ impl Writer {
             synced_bytes: at,
             is_prepared: false,
             is_marked: false,
-            ahead: Ahead::new(directory, sizes.segment_bytes, segment.number.saturating_add(1)),
+            ahead: Preallocator::new(directory, sizes.segment_bytes, segment.number.saturating_add(1)),
             segment,
             frame: Frame::default(),
             has_failed: false,
@@ -127,7 +127,7 @@ impl Writer {
         // Cleared again only if everything below succeeds.
         self.has_failed = true;
         if self.at > 0 && self.is_full_for(frame)? {
-            self.go_on_in_the_next()?;
+            self.roll_over()?;
         }
         if self.at == 0 {
             let mut head = self.head()?;
@@ -155,7 +155,7 @@ impl Writer {
 
     /// Rolls over to the next segment. That must exist durably before this one is closed, and this one must
     /// be synced before the next is written.
-    fn go_on_in_the_next(&mut self) -> io::Result<()> {
+    fn roll_over(&mut self) -> io::Result<()> {
         let number = self.segment.number.checked_add(1);
         let number = number.ok_or_else(|| io::Error::other("the log has had too many segments"))?;
         let (next, is_prepared) = self.ahead.take(number)?;

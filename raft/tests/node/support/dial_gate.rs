@@ -1,6 +1,6 @@
 //! Delays a node's outgoing connections until a test lets them through. Incoming ones are not affected.
 
-use super::PATIENCE;
+use super::TEST_TIMEOUT;
 use conclave_raft::transport::network::{Network, NetworkFault, Proven};
 use futures::future::BoxFuture;
 use std::sync::Arc;
@@ -18,7 +18,7 @@ impl DialGate {
     /// Waits until `count` dials have reached the gate.
     pub async fn wait_for_held(&self, count: usize) {
         let mut dials = self.dials.subscribe();
-        let reached = timeout(PATIENCE, dials.wait_for(|dials| *dials >= count)).await;
+        let reached = timeout(TEST_TIMEOUT, dials.wait_for(|dials| *dials >= count)).await;
         assert!(reached.is_ok(), "fewer than {count} dials");
     }
 

@@ -48,7 +48,7 @@ use tempfile::TempDir;
 use tokio::time::{Instant, timeout};
 
 /// A timeout that is long enough for anything on a busy host.
-pub const PATIENCE: Duration = Duration::from_secs(60);
+pub const TEST_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Configured nodes `n1`, `n2`, … of one cluster, some of which run.
 pub struct TestCluster {
@@ -81,12 +81,12 @@ pub struct Service {
 }
 
 /// One node's handle to the shared service.
-struct Door {
+struct ServiceHandle {
     node_name: String,
     service: Arc<Service>,
 }
 
-impl PeerService for Door {
+impl PeerService for ServiceHandle {
     fn handle(self: Arc<Self>, from: Peer, request: Bytes) -> BoxFuture<'static, Bytes> {
         let answer = [from.name.as_bytes(), b":", &request].concat();
         Box::pin(std::future::ready(answer.into()))
@@ -113,7 +113,7 @@ impl PeerService for Door {
             };
             let change = MembershipChange::AddLearner { raft_id, record };
             leader
-                .change_membership(change, Instant::now() + PATIENCE)
+                .change_membership(change, Instant::now() + TEST_TIMEOUT)
                 .await
                 .map_err(|error| error.to_string())?;
             let status = leader.status().borrow().clone();
@@ -230,7 +230,7 @@ impl TestCluster {
     /// Starts a node with custom options. It retries while a task of the just-killed predecessor still holds
     /// the log or the port.
     pub async fn try_start_with(&self, options: RaftOptions) -> Result<TestNode, String> {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TEST_TIMEOUT;
         loop {
             match self.start_once(options.clone()).await {
                 Err(held)
@@ -256,7 +256,7 @@ impl TestCluster {
         }
         set_aside_if_reverted(&options.data_dir, &*parts.disk).map_err(|error| error.to_string())?;
         let journal = Arc::new(Journal::open(&options.data_dir.join("state")).unwrap());
-        let door = Arc::new(Door {
+        let door = Arc::new(ServiceHandle {
             node_name: options.node_name.clone(),
             service: self.service.clone(),
         });
@@ -360,7 +360,7 @@ impl TestCluster {
     /// Waits until a node's status is as wanted.
     pub async fn wait(&self, name: &str, what: &str, wanted: impl Fn(&RaftStatus) -> bool) -> RaftStatus {
         let mut status = self.node(name).raft.status();
-        match timeout(PATIENCE, status.wait_for(|status| wanted(status))).await {
+        match timeout(TEST_TIMEOUT, status.wait_for(|status| wanted(status))).await {
             Ok(reached) => reached.unwrap().clone(),
             Err(_) => panic!("{name}: {what} was not reached: {:?}", self.status(name)),
         }
@@ -368,7 +368,7 @@ impl TestCluster {
 
     /// Waits until one running node leads and the others know it; returns its name.
     pub async fn leader(&self) -> String {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TEST_TIMEOUT;
         loop {
             for (name, node) in &self.nodes {
                 let status = node.raft.status().borrow().clone();
@@ -404,7 +404,7 @@ impl TestCluster {
 
     /// Proposes on the current leader, and retries until the entry is applied there.
     pub async fn propose(&self, payload: &str) -> Applied {
-        timeout(PATIENCE, async {
+        timeout(TEST_TIMEOUT, async {
             loop {
                 let leader = self.leader().await;
                 let node = &self.node(&leader).raft;
@@ -422,7 +422,7 @@ impl TestCluster {
 
     /// Waits until a node has applied an index.
     pub async fn applied(&self, name: &str, index: u64) {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TEST_TIMEOUT;
         let reached = self.node(name).raft.wait_applied(index, deadline).await;
         assert!(reached, "{name} did not apply {index}: {:?}", self.status(name));
     }
@@ -458,7 +458,7 @@ pub fn of_a_short_log() -> SnapshotPolicyOptions {
 
 /// A deadline that is not the subject of a test.
 pub fn soon() -> Instant {
-    Instant::now() + PATIENCE
+    Instant::now() + TEST_TIMEOUT
 }
 
 /// Copies a directory with everything in it.

@@ -49,9 +49,9 @@ const SILENT_AFTER: Duration = Duration::from_secs(5);
 
 /// Recent round-trip samples for each other member.
 #[derive(Default)]
-pub(crate) struct Distances(Mutex<BTreeMap<RaftId, Measured>>);
+pub(crate) struct Distances(Mutex<BTreeMap<RaftId, RoundTripSamples>>);
 
-struct Measured {
+struct RoundTripSamples {
     round_trips: VecDeque<Duration>,
     heard: Instant,
 }
@@ -77,7 +77,7 @@ impl Distances {
 
     fn note(&self, member: RaftId, round_trip: Duration) {
         let mut measured = self.lock();
-        let measured = measured.entry(member).or_insert_with(|| Measured {
+        let measured = measured.entry(member).or_insert_with(|| RoundTripSamples {
             round_trips: VecDeque::new(),
             heard: Instant::now(),
         });
@@ -92,12 +92,12 @@ impl Distances {
         self.lock().retain(|member, _| members.contains_key(member));
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<RaftId, Measured>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<RaftId, RoundTripSamples>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Measured {
+impl RoundTripSamples {
     fn round_trip(&self) -> Option<Duration> {
         if self.heard.elapsed() > FORGOTTEN_AFTER {
             return None;
@@ -262,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn who_died_decides_nothing_however_near_he_was() {
+    fn a_dead_voter_does_not_count_towards_the_nearby_quorum() {
         let round_trips = [(2, 150), (3, 900)];
         assert_eq!(farthest_of_answering_ms(3, &round_trips, &[2, 3]), 150);
         assert_eq!(farthest_of_answering_ms(3, &round_trips, &[3]), 400);
@@ -271,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn learners_slow_down_nobody_and_follow_the_voters() {
+    fn learners_do_not_affect_the_election_timeout() {
         assert_eq!(farthest_ms(3, &[(2, 1), (3, 1), (4, 150)]), 1);
         let voters = BTreeSet::from([RaftId(2), RaftId(3)]);
         let round_trips = BTreeMap::from([

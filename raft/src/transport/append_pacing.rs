@@ -13,14 +13,14 @@ use openraft::raft::AppendEntriesRequest;
 use tokio::sync::watch;
 
 /// Tracks how far one replication stream has got, compared with the log.
-pub(super) struct Asking {
+pub(super) struct AppendPacer {
     /// One past the last entry of this node's log.
     log_end: watch::Receiver<u64>,
     /// One past the last entry that the stream has yielded.
     given_end: u64,
 }
 
-impl Asking {
+impl AppendPacer {
     /// Creates a pacer for a stream that has yielded nothing yet.
     pub fn new(log_end: watch::Receiver<u64>) -> Self {
         Self {
@@ -71,14 +71,14 @@ mod tests {
         }
     }
 
-    async fn is_due(asking: &mut Asking, is_all_answered: bool) -> bool {
+    async fn is_due(asking: &mut AppendPacer, is_all_answered: bool) -> bool {
         asking.until_due(is_all_answered).now_or_never().is_some()
     }
 
     #[tokio::test]
-    async fn what_is_committed_is_asked_for_alone_once_all_is_answered() {
+    async fn commit_only_appends_wait_until_all_are_answered() {
         let log_end = watch::Sender::new(1);
-        let mut asking = Asking::new(log_end.subscribe());
+        let mut asking = AppendPacer::new(log_end.subscribe());
         assert!(is_due(&mut asking, true).await);
         asking.given(&append(0..1));
         assert!(!is_due(&mut asking, false).await, "an answer is under way");

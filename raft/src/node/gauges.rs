@@ -13,14 +13,14 @@ use std::{
 
 /// Updates a node's gauges.
 #[derive(Default)]
-pub(super) struct Figures {
+pub(super) struct NodeGauges {
     /// The followers that have ever been reported. Their series exist until the process exits.
     shown: Mutex<BTreeSet<String>>,
     /// The members whose round-trip time has ever been reported.
     shown_distances: Mutex<BTreeSet<String>>,
 }
 
-impl Figures {
+impl NodeGauges {
     pub(super) fn show(&self, status: &RaftStatus) {
         metric::log_indexes(
             status.last_log_index,
