@@ -1,10 +1,10 @@
 //! Evaluates an unseal attempt: whether the node keeps the keys that it already has, and whether to retry.
 
-use super::{held::Held, reason::SealedReason};
+use super::{loaded_keyring::LoadedKeyring, reason::SealedReason};
 
 /// What the unseal loop has to do after an attempt.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Standing {
+pub enum NextAction {
     /// Nothing, until something changes.
     Settled,
     /// Retry: there is no keyring yet, and no quorum was available to create one.
@@ -16,38 +16,38 @@ pub enum Standing {
 }
 
 /// The node's keys and status after an unseal attempt.
-pub struct Attempted {
-    pub keys: Result<Held, SealedReason>,
+pub struct AttemptResult {
+    pub keys: Result<LoadedKeyring, SealedReason>,
     pub warning: Option<String>,
-    pub standing: Standing,
+    pub standing: NextAction,
 }
 
-impl Attempted {
+impl AttemptResult {
     /// `held` is the keys that the node had before the attempt.
-    pub fn of(outcome: Result<Held, Failure>, held: Option<Held>) -> Self {
+    pub fn of(outcome: Result<LoadedKeyring, UnsealError>, held: Option<LoadedKeyring>) -> Self {
         let (failure, held) = match (outcome, held) {
             (Ok(opened), _) => {
                 return Self {
                     keys: Ok(opened),
                     warning: None,
-                    standing: Standing::Settled,
+                    standing: NextAction::Settled,
                 };
             }
             (Err(failure), held) => (failure, held),
         };
         let after = match (&failure, &held) {
-            (Failure::HoldsAllKeys(_), Some(_)) => Some("holds the keys, and will start sealed"),
-            (Failure::Unread(_), Some(_)) => Some("goes on with the keys that it holds"),
-            (Failure::Lost(_), Some(_)) => Some("holds the keys, and puts the keyring back"),
+            (UnsealError::HoldsAllKeys(_), Some(_)) => Some("holds the keys, and will start sealed"),
+            (UnsealError::Unread(_), Some(_)) => Some("goes on with the keys that it holds"),
+            (UnsealError::Lost(_), Some(_)) => Some("holds the keys, and puts the keyring back"),
             _ => None,
         };
-        let is_lost = matches!(failure, Failure::Lost(_));
+        let is_lost = matches!(failure, UnsealError::Lost(_));
         let reason = failure.reason().clone();
         let standing = match reason {
-            _ if is_lost && held.is_some() => Standing::HoldsLost,
-            SealedReason::NoKeyring(_) => Standing::AwaitsKeyring,
-            SealedReason::SealKey(_) | SealedReason::Unreadable(_) => Standing::Hindered,
-            _ => Standing::Settled,
+            _ if is_lost && held.is_some() => NextAction::HoldsLost,
+            SealedReason::NoKeyring(_) => NextAction::AwaitsKeyring,
+            SealedReason::SealKey(_) | SealedReason::Unreadable(_) => NextAction::Hindered,
+            _ => NextAction::Settled,
         };
         match (after, held) {
             (Some(after), Some(held)) => Self {
@@ -65,7 +65,7 @@ impl Attempted {
 }
 
 /// Why an unseal attempt failed, classified by what that means for the keys in memory.
-pub enum Failure {
+pub enum UnsealError {
     /// The keys in memory may be incomplete, so the node must seal.
     Sealed(SealedReason),
     /// The keys in memory are complete, but this node could not decrypt the keyring again after a restart.
@@ -76,7 +76,7 @@ pub enum Failure {
     Unread(SealedReason),
 }
 
-impl Failure {
+impl UnsealError {
     pub fn reason(&self) -> &SealedReason {
         match self {
             Self::Sealed(reason) | Self::HoldsAllKeys(reason) | Self::Lost(reason) | Self::Unread(reason) => {
@@ -86,7 +86,7 @@ impl Failure {
     }
 }
 
-impl From<SealedReason> for Failure {
+impl From<SealedReason> for UnsealError {
     fn from(reason: SealedReason) -> Self {
         match reason {
             SealedReason::Unreadable(_) => Self::Unread(reason),
@@ -103,9 +103,9 @@ mod tests {
     use std::sync::Arc;
 
     #[test]
-    fn an_error_that_passes_takes_no_keys_away_and_is_tried_again() {
+    fn a_transient_error_keeps_the_keys_and_is_retried() {
         let keyring = Arc::new(Keyring::generate());
-        let held = Held {
+        let held = LoadedKeyring {
             keyring,
             number: Version::FIRST,
             seal_key_id: "k".to_owned(),
@@ -119,19 +119,19 @@ mod tests {
             configured: "b".to_owned(),
         };
         for (failure, keeps_keys, standing) in [
-            (Failure::from(unreadable()), true, Standing::Hindered),
-            (Failure::HoldsAllKeys(no_file()), true, Standing::Hindered),
-            (Failure::HoldsAllKeys(another()), true, Standing::Settled),
+            (UnsealError::from(unreadable()), true, NextAction::Hindered),
+            (UnsealError::HoldsAllKeys(no_file()), true, NextAction::Hindered),
+            (UnsealError::HoldsAllKeys(another()), true, NextAction::Settled),
             // The node lacks some keys, so it must not serve until it has read them.
-            (Failure::from(no_file()), false, Standing::Hindered),
-            (Failure::from(another()), false, Standing::Settled),
+            (UnsealError::from(no_file()), false, NextAction::Hindered),
+            (UnsealError::from(another()), false, NextAction::Settled),
             (
-                Failure::Lost(SealedReason::KeyringGone),
+                UnsealError::Lost(SealedReason::KeyringGone),
                 true,
-                Standing::HoldsLost,
+                NextAction::HoldsLost,
             ),
         ] {
-            let attempted = Attempted::of(Err(failure), Some(held.clone()));
+            let attempted = AttemptResult::of(Err(failure), Some(held.clone()));
             assert_eq!(attempted.standing, standing);
             assert_eq!(
                 (attempted.keys.is_ok(), attempted.warning.is_some()),
@@ -139,13 +139,13 @@ mod tests {
             );
         }
         for reason in [unreadable(), no_file()] {
-            let attempted = Attempted::of(Err(reason.clone().into()), None);
+            let attempted = AttemptResult::of(Err(reason.clone().into()), None);
             assert_eq!(attempted.keys.err(), Some(reason));
-            assert_eq!(attempted.standing, Standing::Hindered);
+            assert_eq!(attempted.standing, NextAction::Hindered);
         }
-        let gone = Attempted::of(Err(Failure::Lost(SealedReason::KeyringGone)), None);
-        assert_eq!(gone.standing, Standing::Settled);
-        let opened = Attempted::of(Ok(held), None);
+        let gone = AttemptResult::of(Err(UnsealError::Lost(SealedReason::KeyringGone)), None);
+        assert_eq!(gone.standing, NextAction::Settled);
+        let opened = AttemptResult::of(Ok(held), None);
         assert!(opened.keys.is_ok() && opened.warning.is_none());
     }
 }

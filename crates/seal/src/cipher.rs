@@ -173,7 +173,7 @@ mod tests {
     };
 
     #[test]
-    fn opens_under_the_same_binding_only() {
+    fn decryption_requires_the_same_binding() {
         let key = Key::random();
         let sealed = seal(&[1; 16], 3, &key, &BINDING, b"value");
         assert_eq!(
@@ -224,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn ciphertexts_are_bound_as_they_always_were() {
+    fn the_associated_data_format_is_stable() {
         use crate::golden::{SECRET, golden};
         let binding = Binding {
             secret: SECRET,

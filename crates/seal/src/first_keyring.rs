@@ -6,12 +6,12 @@
 use super::{
     error::SealError,
     keyring::Keyring,
-    opening::unreadable,
     pgp_key::Given,
     reason::SealedReason,
     sealer::Sealer,
     shares::{Dealing, Share, ShareError, ShareLock},
-    stored_keyring::{self, Found, KeyringPlace},
+    stored_keyring::{self, KeyringPlace, KeyringSlot},
+    unseal::unreadable,
 };
 use conclave_cluster::{
     command::{Command, Outcome, Refusal, Step},
@@ -32,14 +32,14 @@ impl Sealer {
             provider => Some(provider?),
         };
         let absent = |error: ProposeError| SealedReason::NoKeyring(error.to_string());
-        self.check_that_none_was_made()?;
-        let deadline = Instant::now() + Self::PATIENCE;
+        self.check_no_keyring_existed()?;
+        let deadline = Instant::now() + Self::QUORUM_TIMEOUT;
         self.cluster.read_barrier(deadline).await.map_err(absent)?;
         let place = self.read_place()?;
-        if !matches!(place.found, Found::Nothing) {
+        if !matches!(place.found, KeyringSlot::Nothing) {
             return Ok(place);
         }
-        self.check_that_none_was_made()?;
+        self.check_no_keyring_existed()?;
         let provider = provider.ok_or(SealedReason::NotInitialised)?;
         let command = stored_keyring::create_command(&Keyring::generate(), None, &*provider).await?;
         let answer = self.cluster.propose(command, deadline).await.map_err(absent)?;
@@ -48,7 +48,7 @@ impl Sealer {
         }
         let place = self.read_place()?;
         match (&place.found, answer.outcome) {
-            (Found::Nothing, Outcome::Refused { refusal, .. }) => {
+            (KeyringSlot::Nothing, Outcome::Refused { refusal, .. }) => {
                 Err(SealedReason::NoKeyring(refusal.to_string()))
             }
             _ => Ok(place),
@@ -75,10 +75,10 @@ impl Sealer {
             .read_barrier(deadline)
             .await
             .map_err(SealError::from)?;
-        if !matches!(self.read_place()?.found, Found::Nothing) {
+        if !matches!(self.read_place()?.found, KeyringSlot::Nothing) {
             return Err(ShareError::AlreadyInitialised);
         }
-        self.check_that_none_was_made()?;
+        self.check_no_keyring_existed()?;
         let (dealt, key, shares) = dealing.deal()?;
         let keyring = Keyring::generate();
         let lock = ShareLock::new(dealt, &key, &keyring).held_with(&keyring);
@@ -113,24 +113,27 @@ impl Sealer {
 
     /// Whether a read barrier confirms in time that this keyring was stored.
     async fn has_stored(&self, keyring: &Keyring) -> bool {
-        let barrier = self.cluster.read_barrier(Instant::now() + Self::PATIENCE).await;
+        let barrier = self
+            .cluster
+            .read_barrier(Instant::now() + Self::QUORUM_TIMEOUT)
+            .await;
         let place = self.read_place();
         barrier.is_ok()
             && place.is_ok_and(|place| match place.found {
-                Found::Keyring(stored) => stored.holds_the_keys_of(keyring),
-                Found::Nothing | Found::NoKeyring(_) => false,
+                KeyringSlot::Keyring(stored) => stored.holds_the_keys_of(keyring),
+                KeyringSlot::Nothing | KeyringSlot::NoKeyring(_) => false,
             })
     }
 
     /// Fails if a keyring existed and is gone. A new one could not decrypt the stored secrets and audit
     /// entries.
-    fn check_that_none_was_made(&self) -> Result<(), SealedReason> {
+    fn check_no_keyring_existed(&self) -> Result<(), SealedReason> {
         let read = self.cluster.read("the keyring", |view| {
             Ok((KeyringPlace::read(view)?, view.secrets(None, 1)?.is_empty()))
         });
         let (place, is_empty) = read.map_err(unreadable)?;
         let is_new = place.last_number.is_none() && is_empty;
-        if is_new || !matches!(place.found, Found::Nothing) {
+        if is_new || !matches!(place.found, KeyringSlot::Nothing) {
             Ok(())
         } else {
             Err(SealedReason::KeyringGone)

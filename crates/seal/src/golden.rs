@@ -55,7 +55,7 @@ fn bytes_of(place: &Place) -> Vec<u8> {
 }
 
 #[test]
-fn a_keyring_is_written_as_it_always_was() {
+fn the_keyring_encoding_is_stable() {
     let keyring = keyring();
     assert_eq!(*keyring.encode(), golden("keyring"));
     assert_eq!((keyring.id(), keyring.generation()), (&[1; 16], 2));
@@ -63,7 +63,7 @@ fn a_keyring_is_written_as_it_always_was() {
 }
 
 #[test]
-fn places_and_principals_have_the_tokens_that_they_always_had() {
+fn name_keys_and_principal_hmacs_are_stable() {
     let keyring = keyring();
     assert_eq!(bytes_of(&keyring.place(&name("team"))), golden("place"));
     assert_eq!(
@@ -78,7 +78,7 @@ fn places_and_principals_have_the_tokens_that_they_always_had() {
 }
 
 #[test]
-fn records_and_leases_have_the_tokens_that_they_always_had() {
+fn record_and_lease_hmacs_are_stable() {
     let (keyring, team) = (keyring(), NamespacePath::new("team").unwrap());
     let store = keyring.lease_store("token", &team);
     for (line, Token(token)) in [
@@ -93,13 +93,13 @@ fn records_and_leases_have_the_tokens_that_they_always_had() {
 }
 
 #[test]
-fn values_have_the_digests_that_they_always_had() {
+fn value_digests_are_stable() {
     let digest = keyring().digest(SECRET, b"v");
     assert_eq!((digest.key, digest.mac.as_slice()), (1, &*golden("digest")));
 }
 
 #[test]
-fn what_was_sealed_still_opens() {
+fn golden_ciphertexts_still_decrypt() {
     let keyring = keyring();
     for (line, kind, sealed_revision, key_term) in [
         ("sealed_value", Kind::Value, None, 2),

@@ -18,10 +18,10 @@ struct Paths {
     /// `None`: the node stays sealed.
     configured: Option<PathBuf>,
     /// Files passed to `rekey`, oldest first.
-    brought: Vec<Brought>,
+    brought: Vec<RekeyFile>,
 }
 
-struct Brought {
+struct RekeyFile {
     path: PathBuf,
     /// The ID of the key that the file contained.
     id: String,
@@ -30,7 +30,7 @@ struct Brought {
 impl KeyFiles {
     /// How many `rekey` files are remembered. The previous one is needed while a rekey is in flight, or if it
     /// fails.
-    const BROUGHT: usize = 8;
+    const REKEY_FILES_MAX: usize = 8;
 
     /// Starts with only the configured file.
     pub fn new(configured: Option<PathBuf>) -> Self {
@@ -51,12 +51,12 @@ impl KeyFiles {
         let key = KeyFile::load(&path)?;
         let brought = &mut self.write().brought;
         brought.retain(|known| known.path != path);
-        if brought.len() >= Self::BROUGHT {
-            let is_needed = |known: &Brought| in_use == Some(known.id.as_str());
+        if brought.len() >= Self::REKEY_FILES_MAX {
+            let is_needed = |known: &RekeyFile| in_use == Some(known.id.as_str());
             let oldest = brought.iter().position(|known| !is_needed(known));
             brought.remove(oldest.unwrap_or(0));
         }
-        brought.push(Brought {
+        brought.push(RekeyFile {
             path,
             id: key.id().to_owned(),
         });
@@ -115,7 +115,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_file_that_was_brought_is_known_until_many_others_were() {
+    fn rekey_files_are_remembered_up_to_the_limit() {
         let folder = tempfile::tempdir().unwrap();
         let make = |name: String| {
             let path = folder.path().join(name);
@@ -124,7 +124,7 @@ mod tests {
         };
         let (path, configured) = make("configured".to_owned());
         let files = KeyFiles::new(Some(path));
-        let brought: Vec<_> = (0..=KeyFiles::BROUGHT)
+        let brought: Vec<_> = (0..=KeyFiles::REKEY_FILES_MAX)
             .map(|number| make(number.to_string()))
             .collect();
         for (path, _) in &brought {
@@ -151,7 +151,7 @@ mod tests {
         for (path, _) in brought.iter().chain(&brought) {
             files.bring(path.clone(), Some(needed)).unwrap();
         }
-        for number in 0..2 * KeyFiles::BROUGHT {
+        for number in 0..2 * KeyFiles::REKEY_FILES_MAX {
             let (path, _) = make(format!("failing-{number}"));
             files.bring(path, Some(needed)).unwrap();
             assert_eq!(files.with_id(needed).unwrap().id(), needed);

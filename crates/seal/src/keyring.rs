@@ -601,7 +601,7 @@ mod tests {
     }
 
     #[test]
-    fn values_open_for_their_secret_only() {
+    fn values_decrypt_only_for_their_own_secret() {
         let keyring = Keyring::generate();
         let (sealed, digest) = keyring.seal_value(A, &value(b"v"));
         assert!(keyring.open_value(A, &sealed, &digest).unwrap() == value(b"v"));
@@ -631,7 +631,7 @@ mod tests {
     }
 
     #[test]
-    fn after_a_leak_nothing_new_is_made_with_what_leaked() {
+    fn a_leak_rotation_stops_using_the_leaked_keys() {
         let leaked = Keyring::generate();
         assert!(leaked.former_checkpoint_seeds().is_empty());
         // An ordinary rotation keeps digests stable, or putting an unchanged value would create a version.
@@ -658,7 +658,7 @@ mod tests {
 
     /// Builds that do not know checkpoint keys read the same record and use the last key as the digest key.
     #[test]
-    fn earlier_builds_go_on_with_replaced_keys() {
+    fn builds_without_checkpoint_keys_can_read_a_leak_rotation() {
         let Keyring(contents) = Keyring::generate().with_keys_replaced();
         let numbers: Vec<u32> = contents.digest_keys.iter().map(|key| key.number).collect();
         assert_eq!(numbers, [1, CHECKPOINT_KEYS + 2, 2]);
@@ -728,7 +728,7 @@ mod tests {
     /// Users search archived audit entries by this hash, so it must never change. The expected value is from
     /// Python's `hmac`.
     #[test]
-    fn the_hash_of_a_text_in_audit_records_stays() {
+    fn the_audit_hash_is_stable() {
         let keyring = Keyring::decode(&golden("keyring")).unwrap();
         let hash = keyring.audit_hash(b"s.abc");
         assert_eq!(hash, keyring.audit_hash_of_lease(keyring.lease_id(b"s.abc")));

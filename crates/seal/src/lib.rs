@@ -9,41 +9,40 @@
 //! May depend on `conclave-cluster`, `conclave-jobs`, `conclave-types` and the crates below them.
 
 mod attempt;
-mod by_shares;
+mod cache_eviction;
 mod cipher;
 mod error;
 mod first_keyring;
-mod forgetting;
 #[cfg(test)]
 mod fuzz;
-mod held;
-mod keep;
 mod key;
 mod key_file;
 mod key_files;
 mod keyring;
+mod loaded_keyring;
 mod offline;
-mod opening;
 mod pgp_key;
 mod provider;
 mod reason;
 mod reseal;
 mod reseal_leases;
 mod reseal_pass;
-mod rewriting;
+mod rotation;
 mod sealer;
+mod shamir_operations;
 mod shares;
 mod stored_keyring;
+mod unseal;
+mod unseal_loop;
 mod wrapping;
 mod xchacha;
 
 #[cfg(test)]
 mod golden;
 
-pub use by_shares::SharedSeal;
+pub use cache_eviction::KeepsOpened;
 pub use cipher::{Binding, Kind};
 pub use error::SealError;
-pub use forgetting::KeepsOpened;
 pub use key::{Key, mac_once};
 pub use key_file::{KeyFile, KeyFileError};
 pub use key_files::KeyFiles;
@@ -53,6 +52,7 @@ pub use pgp_key::{Encrypted, Given, PgpKey, PgpKeyError};
 pub use provider::{ProviderError, SealProvider, SealSource};
 pub use reason::SealedReason;
 pub use sealer::{ResealProgress, SealOptions, SealStatus, Sealer};
+pub use shamir_operations::SharedSeal;
 pub use shares::{
     Dealing, Gathering, HeldByPeople, NewRekey, NewRootToken, Rekeyed, Rekeying, Replacing, Share,
     ShareError, Sharing, Verified,

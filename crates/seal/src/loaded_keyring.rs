@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 /// The decrypted keyring, and facts about the stored version that it came from.
 #[derive(Clone)]
-pub(super) struct Held {
+pub(super) struct LoadedKeyring {
     pub(super) keyring: Arc<Keyring>,
     /// The version number of the stored keyring.
     pub(super) number: Version,

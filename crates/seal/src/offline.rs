@@ -4,7 +4,7 @@ use super::{
     KeyFile, Keyring, Share,
     provider::SealProvider,
     shares::sharing_of,
-    stored_keyring::{Found, KeyringPlace, StoredKeyring},
+    stored_keyring::{KeyringPlace, KeyringSlot, StoredKeyring},
 };
 use conclave_cluster::state::StateView;
 use futures::executor::block_on;
@@ -17,8 +17,8 @@ impl LockedKeyring {
     /// Reads the keyring of a state. `None` if it has none.
     pub fn read(view: &StateView) -> io::Result<Option<Self>> {
         Ok(match KeyringPlace::read(view)?.found {
-            Found::Keyring(stored) => Some(Self(stored)),
-            Found::Nothing | Found::NoKeyring(_) => None,
+            KeyringSlot::Keyring(stored) => Some(Self(stored)),
+            KeyringSlot::Nothing | KeyringSlot::NoKeyring(_) => None,
         })
     }
 

@@ -91,12 +91,12 @@ impl PgpKey {
         if revocations.any(|revocation| revocation.verify_key(primary).is_ok()) {
             return Err(PgpKeyError::Revoked);
         }
-        let said =
-            said_of_itself(&key).ok_or_else(|| unsupported(primary).unwrap_or(PgpKeyError::Unreadable))?;
-        if has_ended(primary, said, now) {
+        let signature = newest_self_signature(&key)
+            .ok_or_else(|| unsupported(primary).unwrap_or(PgpKeyError::Unreadable))?;
+        if has_expired(primary, signature, now) {
             return Err(PgpKeyError::Expired);
         }
-        let is_for_all = is_to_encrypt(said);
+        let is_for_all = is_to_encrypt(signature);
         let mut subkeys = key.public_subkeys;
         subkeys.retain(|subkey| is_fit(subkey, primary, now));
         subkeys.sort_by_key(|subkey| std::cmp::Reverse(subkey.key.created_at()));
@@ -185,14 +185,18 @@ fn encrypt(key: &impl EncryptionKey, plaintext: &[u8]) -> Option<Vec<u8>> {
 }
 
 /// Returns the newest valid self-signature. Third-party signatures are ignored.
-fn said_of_itself(key: &SignedPublicKey) -> Option<&Signature> {
+fn newest_self_signature(key: &SignedPublicKey) -> Option<&Signature> {
     let primary = &key.primary_key;
     let of_names = key.details.users.iter().filter_map(|name| {
-        let is_own = |said: &&Signature| said.verify_certification(primary, Tag::UserId, &name.id).is_ok();
+        let is_own = |signature: &&Signature| {
+            signature
+                .verify_certification(primary, Tag::UserId, &name.id)
+                .is_ok()
+        };
         let last = newest(name.signatures.iter().filter(is_own));
         last.filter(|last| last.typ() != Some(SignatureType::CertRevocation))
     });
-    let is_own = |said: &&Signature| said.verify_key(primary).is_ok();
+    let is_own = |signature: &&Signature| signature.verify_key(primary).is_ok();
     let of_itself = newest(key.details.direct_signatures.iter().filter(is_own));
     match primary.version() {
         KeyVersion::V6 => of_itself,
@@ -201,31 +205,31 @@ fn said_of_itself(key: &SignedPublicKey) -> Option<&Signature> {
 }
 
 fn is_fit(subkey: &SignedPublicSubKey, primary: &PublicKey, now: Timestamp) -> bool {
-    let is_own = |said: &&Signature| said.verify_subkey_binding(primary, &subkey.key).is_ok();
+    let is_own = |signature: &&Signature| signature.verify_subkey_binding(primary, &subkey.key).is_ok();
     let (revoked, bound): (Vec<&Signature>, Vec<_>) = subkey
         .signatures
         .iter()
         .filter(is_own)
-        .partition(|said| said.typ() == Some(SignatureType::SubkeyRevocation));
+        .partition(|signature| signature.typ() == Some(SignatureType::SubkeyRevocation));
     revoked.is_empty()
         && newest(bound.into_iter())
-            .is_some_and(|last| is_to_encrypt(last) && !has_ended(&subkey.key, last, now))
+            .is_some_and(|last| is_to_encrypt(last) && !has_expired(&subkey.key, last, now))
 }
 
-fn newest<'s>(said: impl Iterator<Item = &'s Signature>) -> Option<&'s Signature> {
-    said.max_by_key(|said| said.created())
+fn newest<'s>(signatures: impl Iterator<Item = &'s Signature>) -> Option<&'s Signature> {
+    signatures.max_by_key(|signature| signature.created())
 }
 
-fn is_to_encrypt(said: &Signature) -> bool {
-    let uses = said.key_flags();
+fn is_to_encrypt(signature: &Signature) -> bool {
+    let uses = signature.key_flags();
     uses.encrypt_comms() || uses.encrypt_storage()
 }
 
 /// Whether the key or its self-signature has expired. A validity period of 0 means no expiry.
-fn has_ended(key: &impl KeyDetails, said: &Signature, now: Timestamp) -> bool {
+fn has_expired(key: &impl KeyDetails, signature: &Signature, now: Timestamp) -> bool {
     let ends = [
-        (Some(key.created_at()), said.key_expiration_time()),
-        (said.created(), said.signature_expiration_time()),
+        (Some(key.created_at()), signature.key_expiration_time()),
+        (signature.created(), signature.signature_expiration_time()),
     ];
     ends.into_iter().any(|(from, lasting)| {
         let (from, lasting) = (
@@ -276,7 +280,7 @@ mod tests {
     }
 
     #[test]
-    fn its_owner_reads_what_is_encrypted_and_nobody_else() {
+    fn only_the_recipient_can_decrypt() {
         let (alice, mallory) = (key(&[KeyType::X25519]), key(&[KeyType::X25519]));
         let public = alice.to_public_key();
         let read = PgpKey::read(&exported(&public)).unwrap();
@@ -289,7 +293,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_encrypted_for_a_part_that_somebody_else_added() {
+    fn subkeys_added_by_a_third_party_are_ignored() {
         let (alice, mallory) = (key(&[]), key(&[KeyType::X25519]));
         let mut public = alice.to_public_key();
         assert_eq!(PgpKey::read(&exported(&public)).err(), Some(PgpKeyError::Unfit));
@@ -298,7 +302,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_key_or_more_than_one_is_refused() {
+    fn the_input_must_be_exactly_one_public_key() {
         let public = exported(&key(&[KeyType::X25519]).to_public_key());
         let secret = key(&[KeyType::X25519]).to_bytes().unwrap();
         let armoured = key(&[]).to_public_key().to_armored_bytes(None.into()).unwrap();

@@ -52,7 +52,7 @@ impl SealedReason {
     }
 
     /// Whether the reason depends on the local state, which can be stale until this node has caught up.
-    pub(super) fn is_told_by_the_state(&self) -> bool {
+    pub(super) fn depends_on_local_state(&self) -> bool {
         matches!(
             self,
             Self::KeyringGone | Self::AwaitsShares(_) | Self::WrongSealKey { .. } | Self::Damaged(_)

@@ -19,7 +19,7 @@ use super::{
     cipher::{Binding, Kind},
     keyring::{Keyring, OpenError},
     reseal_leases,
-    reseal_pass::{Found, PAGE, check_unsealed, pace, progress, propose},
+    reseal_pass::{PAGE, PassStats, check_unsealed, pace, progress, propose},
     sealer::Sealer,
     stored_keyring::{KEYRING_PLACE, SYSTEM_NAMESPACE},
 };
@@ -43,7 +43,7 @@ const JOB: JobSchedule = JobSchedule {
 };
 /// The time after which a write under the old term is either committed or never will be. Apply rejects
 /// proposals older than the retry window, and a node loads a new keyring within seconds of applying it.
-const STRAGGLERS: Duration = Duration::from_millis(WINDOW_MS + 10_000);
+const LATE_WRITE_WINDOW: Duration = Duration::from_millis(WINDOW_MS + 10_000);
 /// The ciphertext budget of one command. A larger part gets a command of its own.
 const COMMAND_BYTES: usize = 256 * 1024;
 /// The maximum number of commands per secret and pass. The rest waits for the next pass.
@@ -66,7 +66,7 @@ pub async fn run(sealer: Weak<Sealer>) {
         let sealer = &run.owner;
         let Ok(keyring) = sealer.keyring() else { continue };
         let replaces_digests = sealer.cluster.rules_in_force() >= FETCH;
-        let (newest, now) = (Newest::of(&keyring, replaces_digests), Instant::now());
+        let (newest, now) = (TargetKeys::of(&keyring, replaces_digests), Instant::now());
         let term = newest.term;
         // Before the first rotation nothing can be under an older term.
         if term == 1 {
@@ -113,14 +113,14 @@ pub async fn run(sealer: Weak<Sealer>) {
 
 /// The keys that all data should end up using.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-struct Newest {
+struct TargetKeys {
     /// The data key's term.
     term: u32,
     /// The digest key's number; `None` if digests are not replaced.
     digest_key: Option<u32>,
 }
 
-impl Newest {
+impl TargetKeys {
     fn of(keyring: &Keyring, replaces_digests: bool) -> Self {
         Self {
             term: keyring.key_term(),
@@ -135,7 +135,7 @@ impl Newest {
 
 /// When the next pass is due for the newest keys.
 struct Schedule {
-    newest: Newest,
+    newest: TargetKeys,
     noticed: Instant,
     phase: Phase,
 }
@@ -150,7 +150,7 @@ enum Phase {
 }
 
 impl Schedule {
-    fn new(newest: Newest, now: Instant) -> Self {
+    fn new(newest: TargetKeys, now: Instant) -> Self {
         Self {
             newest,
             noticed: now,
@@ -171,7 +171,7 @@ impl Schedule {
     }
 
     /// Records the result of a pass that just ended; `None` if it was interrupted.
-    fn passed(&mut self, found: Option<Found>, now: Instant) {
+    fn passed(&mut self, found: Option<PassStats>, now: Instant) {
         self.phase = match (found, &self.phase) {
             (None, Phase::Working { .. }) => Phase::Working {
                 from: now + JOB.interval,
@@ -180,18 +180,20 @@ impl Schedule {
                 at: now + JOB.interval,
             },
             (
-                Some(Found {
+                Some(PassStats {
                     resealed: 0, left: 0, ..
                 }),
                 Phase::Working { .. },
-            ) => Phase::LastLook { at: now + STRAGGLERS },
+            ) => Phase::LastLook {
+                at: now + LATE_WRITE_WINDOW,
+            },
             (
-                Some(Found {
+                Some(PassStats {
                     resealed: 0, left: 0, ..
                 }),
                 _,
             ) => Phase::Done,
-            (Some(Found { left: 0, .. }), _) => Phase::Working { from: now },
+            (Some(PassStats { left: 0, .. }), _) => Phase::Working { from: now },
             (Some(_), _) => Phase::Working {
                 from: now + JOB.interval,
             },
@@ -200,10 +202,10 @@ impl Schedule {
 }
 
 /// Scans all secrets and leases once.
-async fn pass(sealer: &Sealer, keyring: &Keyring, newest: Newest) -> io::Result<Found> {
+async fn pass(sealer: &Sealer, keyring: &Keyring, newest: TargetKeys) -> io::Result<PassStats> {
     let term = newest.term;
     progress(sealer, term, |progress| progress.secrets_seen = 0);
-    let (mut after, mut found) = (None, Found::default());
+    let (mut after, mut found) = (None, PassStats::default());
     loop {
         let page = sealer.cluster.view().secrets(after, PAGE)?;
         let Some((last, _)) = page.last() else {
@@ -222,7 +224,7 @@ async fn pass(sealer: &Sealer, keyring: &Keyring, newest: Newest) -> io::Result<
 }
 
 /// A secret's revision, and its ciphertexts that use older keys.
-struct Outdated {
+struct OutdatedSecret {
     revision: u64,
     /// Set if the ciphertexts are bound to the secret's `sealed_revision`.
     sealed_revision: Option<u64>,
@@ -239,9 +241,9 @@ struct OutdatedPart {
 async fn reseal_secret(
     sealer: &Sealer,
     keyring: &Keyring,
-    newest: Newest,
+    newest: TargetKeys,
     secret: SecretId,
-    found: &mut Found,
+    found: &mut PassStats,
 ) -> io::Result<()> {
     let mut unopenable = Vec::new();
     for _ in 0..TRIES {
@@ -249,7 +251,7 @@ async fn reseal_secret(
         let Some(outdated) = outdated_parts(&sealer.cluster.view(), newest, secret)? else {
             return Ok(());
         };
-        let Outdated {
+        let OutdatedSecret {
             revision,
             sealed_revision,
             mut parts,
@@ -302,7 +304,7 @@ async fn reseal_secret(
 /// Re-encrypts one part. A value's digest is verified first, so that a swapped ciphertext is not legitimized.
 fn reseal_part(
     keyring: &Keyring,
-    newest: Newest,
+    newest: TargetKeys,
     (secret, sealed_revision): (SecretId, Option<u64>),
     outdated: &OutdatedPart,
 ) -> Result<Operation, OpenError> {
@@ -336,7 +338,11 @@ fn reseal_part(
 }
 
 /// Returns the parts of a secret that use older keys, or `None` if there are none.
-fn outdated_parts(view: &StateView, newest: Newest, secret: SecretId) -> io::Result<Option<Outdated>> {
+fn outdated_parts(
+    view: &StateView,
+    newest: TargetKeys,
+    secret: SecretId,
+) -> io::Result<Option<OutdatedSecret>> {
     let Some(found) = view.secret_view(&secret)? else {
         return Ok(None);
     };
@@ -363,7 +369,7 @@ fn outdated_parts(view: &StateView, newest: Newest, secret: SecretId) -> io::Res
         }
         // Checkpoint signatures are the only records here that are not bound to a revision.
         let decides_rights = place.store != Token::AUDIT_SIGNATURES;
-        return Ok((!parts.is_empty()).then_some(Outdated {
+        return Ok((!parts.is_empty()).then_some(OutdatedSecret {
             revision: found.revision,
             sealed_revision: decides_rights.then_some(found.sealed_revision),
             parts,
@@ -377,7 +383,7 @@ fn outdated_parts(view: &StateView, newest: Newest, secret: SecretId) -> io::Res
         let (value, digest) = value_of(number)?;
         look(SealedPart::Value(number), value, digest);
     }
-    Ok((!parts.is_empty()).then_some(Outdated {
+    Ok((!parts.is_empty()).then_some(OutdatedSecret {
         revision: found.revision,
         sealed_revision: None,
         parts,
@@ -398,11 +404,11 @@ mod tests {
     use super::*;
     use conclave_types::plaintext::Plaintext;
 
-    const NEWEST: Newest = Newest {
+    const NEWEST: TargetKeys = TargetKeys {
         term: 2,
         digest_key: None,
     };
-    const CLEAN: Found = Found {
+    const CLEAN: PassStats = PassStats {
         resealed: 0,
         left: 0,
         unopenable: 0,
@@ -413,7 +419,7 @@ mod tests {
         let began = Instant::now();
         let mut schedule = Schedule::new(NEWEST, began);
         assert_eq!(schedule.due(), Some(began));
-        let replaced = Found { resealed: 2, ..CLEAN };
+        let replaced = PassStats { resealed: 2, ..CLEAN };
         schedule.passed(Some(replaced), began);
         assert_eq!((schedule.due(), schedule.is_finished()), (Some(began), false));
         schedule.passed(Some(CLEAN), began);
@@ -421,35 +427,35 @@ mod tests {
     }
 
     #[test]
-    fn what_was_sealed_behind_the_clean_pass_is_looked_for_until_none_can_come() {
+    fn a_final_pass_catches_late_writes() {
         let mut now = Instant::now();
         let mut schedule = Schedule::new(NEWEST, now);
         schedule.passed(Some(CLEAN), now);
-        assert_eq!(schedule.due(), Some(now + STRAGGLERS));
-        assert!(STRAGGLERS > Duration::from_millis(WINDOW_MS));
+        assert_eq!(schedule.due(), Some(now + LATE_WRITE_WINDOW));
+        assert!(LATE_WRITE_WINDOW > Duration::from_millis(WINDOW_MS));
         // An interruption delays the final pass but does not replace it.
-        now += STRAGGLERS;
+        now += LATE_WRITE_WINDOW;
         schedule.passed(None, now);
         assert_eq!(schedule.due(), Some(now + JOB.interval));
         // A late write restarts the passes.
         now += JOB.interval;
-        schedule.passed(Some(Found { resealed: 1, ..CLEAN }), now);
+        schedule.passed(Some(PassStats { resealed: 1, ..CLEAN }), now);
         assert_eq!((schedule.due(), schedule.is_finished()), (Some(now), false));
         schedule.passed(Some(CLEAN), now);
-        assert_eq!(schedule.due(), Some(now + STRAGGLERS));
-        schedule.passed(Some(CLEAN), now + STRAGGLERS);
+        assert_eq!(schedule.due(), Some(now + LATE_WRITE_WINDOW));
+        schedule.passed(Some(CLEAN), now + LATE_WRITE_WINDOW);
         assert_eq!((schedule.due(), schedule.is_finished()), (None, true));
     }
 
     #[test]
-    fn what_cannot_be_replaced_is_not_tried_again_and_again() {
+    fn unreplaceable_parts_cause_no_busy_loop() {
         let now = Instant::now();
         let mut schedule = Schedule::new(NEWEST, now);
-        schedule.passed(Some(Found { left: 1, ..CLEAN }), now);
+        schedule.passed(Some(PassStats { left: 1, ..CLEAN }), now);
         assert_eq!(schedule.due(), Some(now + JOB.interval));
         schedule.passed(None, now + JOB.interval);
         assert_eq!(schedule.due(), Some(now + 2 * JOB.interval));
-        let unopenable = Found {
+        let unopenable = PassStats {
             unopenable: 1,
             ..CLEAN
         };
@@ -458,7 +464,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_in_another_s_place_is_not_carried_on() {
+    fn a_swapped_value_is_not_reencrypted() {
         let (old, secret) = (Keyring::generate(), SecretId([1; 16]));
         let new = old.with_next_term();
         let (one, one_digest) = old.seal_value(secret, &Plaintext::new(b"one".to_vec()));
@@ -482,7 +488,7 @@ mod tests {
     }
 
     #[test]
-    fn what_decides_rights_opens_at_the_revision_that_results() {
+    fn authorization_records_are_bound_to_the_resulting_revision() {
         let (old, secret) = (Keyring::generate(), SecretId([1; 16]));
         let new = old.with_next_term();
         let (sealed, digest) = old.seal_record(secret, 7, b"policy");
@@ -502,7 +508,7 @@ mod tests {
     }
 
     #[test]
-    fn after_a_leak_a_value_gets_another_digest_once_the_rules_know_how() {
+    fn a_leak_rotation_replaces_digests_once_the_state_machine_supports_it() {
         let (leaked, secret) = (Keyring::generate(), SecretId([1; 16]));
         let new = leaked.with_keys_replaced();
         let (sealed, digest) = leaked.seal_value(secret, &Plaintext::new(b"one".to_vec()));
@@ -512,7 +518,7 @@ mod tests {
             digest: Some(digest),
         };
         let resealed = |replaces_digests| {
-            let newest = Newest::of(&new, replaces_digests);
+            let newest = TargetKeys::of(&new, replaces_digests);
             assert_eq!(newest.replaces(&digest), replaces_digests);
             reseal_part(&new, newest, (secret, None), &outdated)
         };
@@ -527,6 +533,6 @@ mod tests {
         };
         assert!(after == new.digest(secret, b"one") && after.key != digest.key);
         assert!(new.open_value(secret, &replacement, &after).is_ok());
-        assert!(!Newest::of(&new, true).replaces(&after));
+        assert!(!TargetKeys::of(&new, true).replaces(&after));
     }
 }

@@ -3,7 +3,7 @@
 
 use super::{
     keyring::Keyring,
-    reseal_pass::{Found, PAGE, check_unsealed, pace, progress, propose},
+    reseal_pass::{PAGE, PassStats, check_unsealed, pace, progress, propose},
     sealer::Sealer,
 };
 use conclave_cluster::command::{LeaseView, Operation, Outcome, Refusal, Step};
@@ -14,7 +14,12 @@ const LOG_TARGET: &str = "conclave::seal::reseal_leases";
 
 /// Scans all leases once. The leases of a page are rewritten concurrently in separate commands, because any
 /// of them may expire in the meantime.
-pub(super) async fn pass(sealer: &Sealer, keyring: &Keyring, term: u32, found: &mut Found) -> io::Result<()> {
+pub(super) async fn pass(
+    sealer: &Sealer,
+    keyring: &Keyring,
+    term: u32,
+    found: &mut PassStats,
+) -> io::Result<()> {
     let mut after = None;
     loop {
         check_unsealed(sealer)?;

@@ -9,11 +9,11 @@ use tokio::time::Instant;
 pub(super) const PAGE: usize = 64;
 
 /// The timeout of one command.
-const PATIENCE: Duration = Duration::from_secs(10);
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The ciphertexts under older keys that a pass found.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(super) struct Found {
+pub(super) struct PassStats {
     /// Parts that it replaced.
     pub(super) resealed: u64,
     /// Parts that it could not replace yet, because the secret kept changing.
@@ -33,7 +33,7 @@ pub(super) async fn propose(sealer: &Sealer, steps: Vec<Step>) -> io::Result<Out
         guards: Vec::new(),
         steps,
     };
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + COMMAND_TIMEOUT;
     let answer = sealer.cluster.propose(command, deadline).await;
     let answer = answer.map_err(io::Error::other)?;
     if !sealer.cluster.wait_applied(answer.index, deadline).await {
@@ -43,7 +43,7 @@ pub(super) async fn propose(sealer: &Sealer, steps: Vec<Step>) -> io::Result<Out
 }
 
 pub(super) fn pace(bytes: usize, bytes_per_s: u64) -> Duration {
-    Duration::from_secs_f64(bytes as f64 / bytes_per_s.max(1) as f64).min(PATIENCE)
+    Duration::from_secs_f64(bytes as f64 / bytes_per_s.max(1) as f64).min(COMMAND_TIMEOUT)
 }
 
 /// Updates the re-encryption progress in the seal status.

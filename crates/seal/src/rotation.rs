@@ -2,15 +2,15 @@
 
 use super::{
     error::SealError,
-    held::Held,
     key::Key,
     keyring::Keyring,
+    loaded_keyring::LoadedKeyring,
     provider::SealProvider,
     reason::SealedReason,
     reseal_pass,
     sealer::Sealer,
-    shares::{DealtKey, ShareLock},
-    stored_keyring::{self, Found, StoredKeyring},
+    shares::{ShamirKeyInfo, ShareLock},
+    stored_keyring::{self, KeyringSlot, StoredKeyring},
 };
 use conclave_cluster::{
     command::{Outcome, Refusal},
@@ -27,7 +27,7 @@ enum Wrapping<'a> {
     By(&'a dyn SealProvider),
     /// A new Shamir seal key, provided that the current key's ID is `replaces`.
     Dealt {
-        dealt: &'a DealtKey,
+        dealt: &'a ShamirKeyInfo,
         key: &'a Key,
         replaces: &'a str,
     },
@@ -68,7 +68,7 @@ impl Sealer {
     /// new shares.
     pub(super) async fn rekey_to_shares(
         &self,
-        (dealt, key): (&DealtKey, &Key),
+        (dealt, key): (&ShamirKeyInfo, &Key),
         replaces: &str,
         after_leak: bool,
         deadline: Instant,
@@ -95,8 +95,8 @@ impl Sealer {
 
     /// Whether an earlier attempt with an unknown outcome has stored this key. If so, this node loads that
     /// keyring.
-    async fn is_wrapped_by(&self, dealt: &DealtKey, key: &Key) -> Result<bool, SealError> {
-        let Found::Keyring(stored) = self.read_place()?.found else {
+    async fn is_wrapped_by(&self, dealt: &ShamirKeyInfo, key: &Key) -> Result<bool, SealError> {
+        let KeyringSlot::Keyring(stored) = self.read_place()?.found else {
             return Ok(false);
         };
         if stored.seal_key_id() != dealt.id() {
@@ -124,7 +124,7 @@ impl Sealer {
         self.keyring()?;
         for _ in 0..Self::WRITE_TRIES {
             self.cluster.read_barrier(deadline).await?;
-            let Found::Keyring(stored) = self.read_place()?.found else {
+            let KeyringSlot::Keyring(stored) = self.read_place()?.found else {
                 return Err(SealedReason::KeyringGone.into());
             };
             // Use the keys in memory if they are current, so that a node can rekey even if it has lost the
@@ -185,7 +185,7 @@ impl Sealer {
     fn present_wrapping(
         &self,
         stored: &StoredKeyring,
-        held: &Held,
+        held: &LoadedKeyring,
         keyring: &Keyring,
     ) -> Result<Arc<dyn SealProvider>, SealError> {
         // Trust the stored lock only if a holder of the keys wrote it.

@@ -8,16 +8,16 @@
 //! A node that was sealed manually stays sealed across reloads and writes of the keyring.
 
 use super::{
-    attempt::{Attempted, Standing},
-    forgetting::{self, KeepsOpened},
-    held::Held,
-    keep,
+    attempt::{AttemptResult, NextAction},
+    cache_eviction::{self, KeepsOpened},
     keyring::Keyring,
+    loaded_keyring::LoadedKeyring,
     provider::{SealProvider, SealSource},
     reason::SealedReason,
     reseal,
-    shares::InHand,
-    stored_keyring::Found,
+    shares::ShareAttempts,
+    stored_keyring::KeyringSlot,
+    unseal_loop,
 };
 use conclave_cluster::node::Cluster;
 use conclave_jobs::JobOwner;
@@ -83,7 +83,7 @@ pub struct Sealer {
     pub(super) cluster: Cluster,
     pub(super) reseal_bytes_per_s: u64,
     pub(super) source: Arc<dyn SealSource>,
-    keys: RwLock<Result<Held, SealedReason>>,
+    keys: RwLock<Result<LoadedKeyring, SealedReason>>,
     pub(super) status: watch::Sender<SealStatus>,
     pub(super) retry: Arc<Notify>,
     /// Notified when a rotation on this node should start re-encryption.
@@ -96,7 +96,7 @@ pub struct Sealer {
     /// again.
     is_closed: AtomicBool,
     /// Shares that were submitted to this node.
-    pub(super) in_hand: Arc<InHand>,
+    pub(super) in_hand: Arc<ShareAttempts>,
     /// Caches of decrypted data, to be cleared when the node is sealed.
     pub(super) keepers: Mutex<Vec<Weak<dyn KeepsOpened>>>,
 }
@@ -113,7 +113,7 @@ impl JobOwner for Sealer {
 
 impl Sealer {
     /// How long a node waits for a majority.
-    pub(super) const PATIENCE: Duration = Duration::from_secs(5);
+    pub(super) const QUORUM_TIMEOUT: Duration = Duration::from_secs(5);
     /// The maximum number of attempts to write the keyring when other nodes' writes conflict.
     pub(super) const WRITE_TRIES: usize = 8;
 
@@ -143,9 +143,9 @@ impl Sealer {
             in_hand: Arc::default(),
             keepers: Mutex::default(),
         });
-        tokio::spawn(keep::keep_unsealed(Arc::downgrade(&sealer), changes));
+        tokio::spawn(unseal_loop::keep_unsealed(Arc::downgrade(&sealer), changes));
         tokio::spawn(reseal::run(Arc::downgrade(&sealer)));
-        tokio::spawn(forgetting::run(Arc::downgrade(&sealer)));
+        tokio::spawn(cache_eviction::run(Arc::downgrade(&sealer)));
         sealer
     }
 
@@ -169,11 +169,11 @@ impl Sealer {
     }
 
     /// Like [`Self::keyring`], with facts about the stored version.
-    pub(super) fn held(&self) -> Result<Held, SealedReason> {
+    pub(super) fn held(&self) -> Result<LoadedKeyring, SealedReason> {
         self.keys().clone()
     }
 
-    fn keys(&self) -> RwLockReadGuard<'_, Result<Held, SealedReason>> {
+    fn keys(&self) -> RwLockReadGuard<'_, Result<LoadedKeyring, SealedReason>> {
         self.keys.read().unwrap_or_else(|poisoned| poisoned.into_inner())
     }
 
@@ -190,8 +190,8 @@ impl Sealer {
     /// too.
     pub fn data_key_made_ms(&self) -> Option<u64> {
         match self.read_place().ok()?.found {
-            Found::Keyring(stored) => Some(stored.data_key_made_ms),
-            Found::Nothing | Found::NoKeyring(_) => None,
+            KeyringSlot::Keyring(stored) => Some(stored.data_key_made_ms),
+            KeyringSlot::Nothing | KeyringSlot::NoKeyring(_) => None,
         }
     }
 
@@ -228,7 +228,7 @@ impl Sealer {
             Some(SealedReason::Closed)
         };
         if let Some(reason) = reason {
-            self.take_up(Err(reason), None);
+            self.set_keys(Err(reason), None);
         }
         // Refresh the status, because the stored keyring may need different shares by now.
         self.retry.notify_one();
@@ -244,36 +244,36 @@ impl Sealer {
     ///
     /// Boxed, so that its body is compiled once and not into each operation that may wait for a key.
     #[inline(never)]
-    pub(super) fn unseal(&self) -> BoxFuture<'_, Standing> {
+    pub(super) fn unseal(&self) -> BoxFuture<'_, NextAction> {
         Box::pin(self.unseal_unboxed())
     }
 
-    async fn unseal_unboxed(&self) -> Standing {
+    async fn unseal_unboxed(&self) -> NextAction {
         self.unseal_by(None).await
     }
 
     /// Makes one unseal attempt. `key` overrides the seal source.
-    pub(super) async fn unseal_by(&self, key: Option<&dyn SealProvider>) -> Standing {
+    pub(super) async fn unseal_by(&self, key: Option<&dyn SealProvider>) -> NextAction {
         let _one_at_a_time = self.attempt.lock().await;
         let is_closed = self.is_closed.load(Ordering::Acquire);
         if is_closed && !self.source.is_held_by_people() {
-            return Standing::Settled;
+            return NextAction::Settled;
         }
         // A manually sealed node still runs the attempt, without a key, so that its status says which shares
         // are needed.
         let key = key.filter(|_| !is_closed);
         let outcome = self.try_unseal(key).await;
-        let Attempted {
+        let AttemptResult {
             keys,
             warning,
             standing,
-        } = Attempted::of(outcome, self.held().ok());
-        self.take_up(keys, warning);
+        } = AttemptResult::of(outcome, self.held().ok());
+        self.set_keys(keys, warning);
         standing
     }
 
     /// Installs the keys, or seals the node, and publishes the new status.
-    fn take_up(&self, keys: Result<Held, SealedReason>, warning: Option<String>) {
+    fn set_keys(&self, keys: Result<LoadedKeyring, SealedReason>, warning: Option<String>) {
         let (before, after) = (self.keyring().err(), keys.as_ref().err().cloned());
         if before != after {
             match &after {
@@ -287,7 +287,7 @@ impl Sealer {
         {
             tracing::warn!(target: LOG_TARGET, %warning, "the stored keyring does not open");
         }
-        let told = keys.as_ref().ok().map(|Held { keyring, .. }| {
+        let told = keys.as_ref().ok().map(|LoadedKeyring { keyring, .. }| {
             let id = hex::encode(keyring.id());
             (id, keyring.key_term())
         });

@@ -5,10 +5,10 @@ use super::{
     reason::SealedReason,
     sealer::Sealer,
     shares::{
-        DealtKey, Gathering, NewKey, NewRekey, NewRootToken, Next, Rekey, Rekeyed, Rekeying, Share,
+        Gathering, NewKey, NewRekey, NewRootToken, Rekey, RekeyStep, Rekeyed, Rekeying, ShamirKeyInfo, Share,
         ShareError, ShareLock, Sharing, Verified,
     },
-    stored_keyring::{Found, StoredKeyring},
+    stored_keyring::{KeyringSlot, StoredKeyring},
 };
 use std::{net::IpAddr, sync::Arc};
 use tokio::time::Instant;
@@ -33,14 +33,14 @@ impl Sealer {
         if !self.source.is_held_by_people() {
             return None;
         }
-        let in_hands = |lock: ShareLock| self.in_hands(&lock).0;
+        let operators_key = |lock: ShareLock| self.operators_key(&lock).0;
         Some(match self.held() {
             Ok(held) => held.lock.map_or(SharedSeal::Unknown, |lock| {
                 SharedSeal::Open(lock.dealt().sharing())
             }),
             Err(SealedReason::NotInitialised) => SharedSeal::NotInitialised,
             Err(SealedReason::AwaitsShares(_)) => self.stored_lock().map_or(SharedSeal::Unknown, |lock| {
-                SharedSeal::Sealed(self.in_hand.opening(&in_hands(lock)))
+                SharedSeal::Sealed(self.in_hand.opening(&operators_key(lock)))
             }),
             Err(_) => SharedSeal::Unknown,
         })
@@ -55,17 +55,20 @@ impl Sealer {
         // Catch up first, or shares of a replaced seal key could unseal this node's stale state.
         self.catch_up().await;
         let mut lock = self.stored_lock()?;
-        let (mut dealt, mut unheard) = self.in_hands(&lock);
+        let (mut dealt, mut undelivered) = self.operators_key(&lock);
         if !dealt.has(&share) {
             // Another node may have replaced the seal key just now.
-            let _ = self.cluster.read_barrier(Instant::now() + Self::PATIENCE).await;
+            let _ = self
+                .cluster
+                .read_barrier(Instant::now() + Self::QUORUM_TIMEOUT)
+                .await;
             lock = self.stored_lock()?;
-            (dealt, unheard) = self.in_hands(&lock);
+            (dealt, undelivered) = self.operators_key(&lock);
         }
         let Some(key) = self.in_hand.open_with(&dealt, share, from)? else {
             return standing();
         };
-        let lock = match unheard {
+        let lock = match undelivered {
             Some(new) => lock.open(&new.key),
             None => lock.open(&key),
         };
@@ -78,9 +81,9 @@ impl Sealer {
             // The seal key was replaced after the lock was read. If the new shares were never delivered, the
             // old ones still unseal the node.
             let lock = self.stored_lock()?;
-            let (former, unheard) = self.in_hands(&lock);
-            let unheard = unheard.filter(|_| former == dealt);
-            if let Some(lock) = unheard.and_then(|new| lock.open(&new.key).ok()) {
+            let (former, undelivered) = self.operators_key(&lock);
+            let undelivered = undelivered.filter(|_| former == dealt);
+            if let Some(lock) = undelivered.and_then(|new| lock.open(&new.key).ok()) {
                 self.open_with(&lock).await;
             } else {
                 self.unseal().await;
@@ -92,8 +95,8 @@ impl Sealer {
 
     /// Returns the key whose shares the operators have. Normally that is the key of `lock`. If its shares
     /// were never delivered, it is the previous key, and the new key is returned too.
-    fn in_hands(&self, lock: &ShareLock) -> (DealtKey, Option<Arc<NewKey>>) {
-        match self.in_hand.unheard(lock.dealt()) {
+    fn operators_key(&self, lock: &ShareLock) -> (ShamirKeyInfo, Option<Arc<NewKey>>) {
+        match self.in_hand.undelivered(lock.dealt()) {
             Some((former, new)) => (former, Some(new)),
             None => (lock.dealt().clone(), None),
         }
@@ -102,13 +105,13 @@ impl Sealer {
     /// Reads the Shamir lock of the locally stored keyring.
     fn stored_lock(&self) -> Result<ShareLock, ShareError> {
         match self.read_place()?.found {
-            Found::Keyring(stored) => Ok(lock_of(&stored)?),
+            KeyringSlot::Keyring(stored) => Ok(lock_of(&stored)?),
             // The keyring may also just not have been replicated here yet.
-            Found::Nothing => {
+            KeyringSlot::Nothing => {
                 let reason = self.keyring().err();
                 Err(reason.unwrap_or(SealedReason::NotInitialised).into())
             }
-            Found::NoKeyring(_) => Err(SealedReason::KeyringGone.into()),
+            KeyringSlot::NoKeyring(_) => Err(SealedReason::KeyringGone.into()),
         }
     }
 
@@ -119,7 +122,7 @@ impl Sealer {
 
     /// Starts a root token generation, which a threshold of share holders must approve.
     pub async fn begin_proof(&self, to: NewRootToken, deadline: Instant) -> Result<Gathering, ShareError> {
-        let present = self.present_key(deadline).await?;
+        let present = self.current_shamir_key(deadline).await?;
         self.in_hand.begin_proof(present, to)
     }
 
@@ -141,7 +144,7 @@ impl Sealer {
             return Ok(None);
         };
         // Shares of a seal key that has since been replaced authorize nothing.
-        if self.present_key(deadline).await?.id() != proven {
+        if self.current_shamir_key(deadline).await?.id() != proven {
             self.in_hand.end_proof();
             return Err(ShareError::KeyReplaced);
         }
@@ -155,7 +158,7 @@ impl Sealer {
 
     /// Starts a rekey.
     pub async fn begin_rekey(&self, new: NewRekey, deadline: Instant) -> Result<Rekeying, ShareError> {
-        let present = self.present_key(deadline).await?;
+        let present = self.current_shamir_key(deadline).await?;
         let mut rekey = self.in_hand.rekey();
         if rekey.as_ref().is_some_and(|rekey| !rekey.is_over()) {
             return Err(ShareError::AlreadyBegun);
@@ -184,8 +187,8 @@ impl Sealer {
             let is_meant = |rekey: &&mut Rekey| !rekey.is_over() || rekey.nonce() == nonce;
             let rekey = rekey.as_mut().filter(is_meant).ok_or(ShareError::NotBegun)?;
             match rekey.enter(nonce, share, from)? {
-                Next::Tell(rekeyed) => return Ok(rekeyed),
-                Next::Store(new) => (new, rekey.replaces().to_owned()),
+                RekeyStep::Tell(rekeyed) => return Ok(rekeyed),
+                RekeyStep::Store(new) => (new, rekey.replaces().to_owned()),
             }
         };
         let key = (&new.dealt, &new.key);
@@ -236,7 +239,7 @@ impl Sealer {
 
     /// Cancels the rekey. Fails if the new key may already have been stored.
     pub async fn cancel_rekey(&self, deadline: Instant) -> Result<(), ShareError> {
-        let present = self.present_key(deadline).await?;
+        let present = self.current_shamir_key(deadline).await?;
         let mut rekey = self.in_hand.rekey();
         // If another node has installed a third key, this rekey can never take effect.
         let may_count = |rekey: &Rekey| {
@@ -262,7 +265,7 @@ impl Sealer {
     }
 
     /// Returns the cluster's current Shamir seal key, after a read barrier. The node must be unsealed.
-    async fn present_key(&self, deadline: Instant) -> Result<DealtKey, ShareError> {
+    async fn current_shamir_key(&self, deadline: Instant) -> Result<ShamirKeyInfo, ShareError> {
         if !self.source.is_held_by_people() {
             return Err(ShareError::NotShared);
         }
@@ -272,7 +275,9 @@ impl Sealer {
             .await
             .map_err(SealError::from)?;
         match self.read_place()?.found {
-            Found::Keyring(stored) if stored.is_proven_to(&keyring) => Ok(lock_of(&stored)?.dealt().clone()),
+            KeyringSlot::Keyring(stored) if stored.is_proven_to(&keyring) => {
+                Ok(lock_of(&stored)?.dealt().clone())
+            }
             // The keyring is lost, and the unseal loop is about to restore it.
             _ => Err(SealError::Contended.into()),
         }

@@ -45,11 +45,11 @@ pub struct KeyringPlace {
     /// The highest version number ever used there; `None` if nothing was ever stored.
     pub last_number: Option<Version>,
     /// The current content.
-    pub found: Found,
+    pub found: KeyringSlot,
 }
 
 /// What is stored under the keyring's name key.
-pub enum Found {
+pub enum KeyringSlot {
     /// No secret.
     Nothing,
     /// A secret that is not a keyring: its value was destroyed, or the API layer did not write it.
@@ -111,7 +111,7 @@ impl KeyringPlace {
         let Some(secret) = place.secret else {
             return Ok(Self {
                 last_number: buried.max(),
-                found: Found::Nothing,
+                found: KeyringSlot::Nothing,
             });
         };
         let record = view
@@ -124,8 +124,8 @@ impl KeyringPlace {
         Ok(Self {
             last_number: buried.chain(record.used.highest()).max(),
             found: match StoredKeyring::read(view, occupant, &record)? {
-                Some(keyring) => Found::Keyring(Box::new(keyring)),
-                None => Found::NoKeyring(occupant),
+                Some(keyring) => KeyringSlot::Keyring(Box::new(keyring)),
+                None => KeyringSlot::NoKeyring(occupant),
             },
         })
     }
@@ -133,9 +133,9 @@ impl KeyringPlace {
     /// The ID of the secret that is stored there.
     pub fn secret(&self) -> Option<SecretId> {
         match &self.found {
-            Found::Nothing => None,
-            Found::NoKeyring(occupant) => Some(occupant.secret),
-            Found::Keyring(keyring) => Some(keyring.occupant.secret),
+            KeyringSlot::Nothing => None,
+            KeyringSlot::NoKeyring(occupant) => Some(occupant.secret),
+            KeyringSlot::Keyring(keyring) => Some(keyring.occupant.secret),
         }
     }
 }
@@ -144,8 +144,8 @@ impl Keyring {
     /// Whether `view` stores this keyring at this generation.
     pub fn is_stored(&self, view: &StateView) -> io::Result<bool> {
         Ok(match KeyringPlace::read(view)?.found {
-            Found::Keyring(stored) => stored.holds_the_keys_of(self),
-            Found::Nothing | Found::NoKeyring(_) => false,
+            KeyringSlot::Keyring(stored) => stored.holds_the_keys_of(self),
+            KeyringSlot::Nothing | KeyringSlot::NoKeyring(_) => false,
         })
     }
 }
@@ -594,7 +594,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn holders_know_each_others_writes_whatever_they_are_wrapped_under() {
+    async fn proofs_verify_under_any_seal_key() {
         let (key, keyring) = (key_file(), Keyring::generate());
         let first = stored(created(&keyring, &key).await);
         let rotated = keyring.with_next_term();
@@ -629,7 +629,7 @@ mod tests {
     /// Otherwise a node that cannot decrypt the new keyring would treat it as forged, and restore the leaked
     /// keys.
     #[tokio::test]
-    async fn holders_of_leaked_keys_know_who_replaced_them() {
+    async fn nodes_with_leaked_keys_can_verify_the_leak_rotation() {
         let (key, leaked) = (key_file(), Keyring::generate());
         let first = stored(created(&leaked, &key).await);
         let keyring = leaked.with_keys_replaced();
@@ -672,7 +672,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn another_wrapping_leaves_the_keys() {
+    async fn rewrapping_keeps_the_keys() {
         let (old_key, new_key, keyring) = (key_file(), key_file(), Keyring::generate());
         let first = stored(created(&keyring, &old_key).await);
         let second = stored(replaced(&first.occupant, &keyring, &new_key).await);

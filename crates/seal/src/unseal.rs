@@ -1,13 +1,13 @@
 //! One unseal attempt: reads the committed keyring, decrypts it, and rejects one that is older or forged.
 
 use super::{
-    attempt::Failure,
-    held::Held,
+    attempt::UnsealError,
     keyring::Keyring,
+    loaded_keyring::LoadedKeyring,
     provider::SealProvider,
     reason::SealedReason,
     sealer::Sealer,
-    stored_keyring::{Found, KeyringPlace, StoredKeyring},
+    stored_keyring::{KeyringPlace, KeyringSlot, StoredKeyring},
 };
 use std::{
     io,
@@ -18,11 +18,14 @@ use tokio::time::Instant;
 impl Sealer {
     /// Tries to decrypt the stored keyring. The local state can be stale after a restart, so a failure that
     /// depends on it is retried after catching up.
-    pub(super) async fn try_unseal(&self, key: Option<&dyn SealProvider>) -> Result<Held, Failure> {
+    pub(super) async fn try_unseal(
+        &self,
+        key: Option<&dyn SealProvider>,
+    ) -> Result<LoadedKeyring, UnsealError> {
         let tried = self.open_stored(key).await;
         let is_outdated = self.keyring().is_err()
             && !self.has_caught_up.load(Ordering::Acquire)
-            && (tried.as_ref()).is_err_and(|failure| failure.reason().is_told_by_the_state());
+            && (tried.as_ref()).is_err_and(|failure| failure.reason().depends_on_local_state());
         if !is_outdated {
             return tried;
         }
@@ -36,20 +39,23 @@ impl Sealer {
     /// whether it has.
     pub(super) async fn catch_up(&self) -> bool {
         if !self.has_caught_up.load(Ordering::Acquire) {
-            let caught_up = self.cluster.read_barrier(Instant::now() + Self::PATIENCE).await;
+            let caught_up = self
+                .cluster
+                .read_barrier(Instant::now() + Self::QUORUM_TIMEOUT)
+                .await;
             self.has_caught_up.fetch_or(caught_up.is_ok(), Ordering::AcqRel);
         }
         self.has_caught_up.load(Ordering::Acquire)
     }
 
-    async fn open_stored(&self, key: Option<&dyn SealProvider>) -> Result<Held, Failure> {
+    async fn open_stored(&self, key: Option<&dyn SealProvider>) -> Result<LoadedKeyring, UnsealError> {
         let held = self.held().ok();
         let mut place = self.read_place()?;
-        if held.is_none() && matches!(place.found, Found::Nothing) {
+        if held.is_none() && matches!(place.found, KeyringSlot::Nothing) {
             place = self.make_keyring().await?;
         }
-        let Found::Keyring(stored) = place.found else {
-            return Err(Failure::Lost(SealedReason::KeyringGone));
+        let KeyringSlot::Keyring(stored) = place.found else {
+            return Err(UnsealError::Lost(SealedReason::KeyringGone));
         };
         self.status.send_if_modified(|status| {
             let id = Some(stored.seal_key_id().to_owned());
@@ -64,9 +70,9 @@ impl Sealer {
     pub(super) async fn open(
         &self,
         stored: &StoredKeyring,
-        held: Option<&Held>,
+        held: Option<&LoadedKeyring>,
         key: Option<&dyn SealProvider>,
-    ) -> Result<Held, Failure> {
+    ) -> Result<LoadedKeyring, UnsealError> {
         // With a Shamir seal, an unsealed node needs no shares to reload the keyring, except after a leak
         // rotation.
         if let (Some(held), Some(lock)) = (held, stored.share_lock())
@@ -78,10 +84,10 @@ impl Sealer {
         let without_key = |reason| match held.map(|held| &*held.keyring) {
             // Without a valid proof, the envelope's claims cannot be trusted: the writer did not have the
             // keys.
-            Some(held) if !stored.is_proven_to(held) => Failure::Lost(strangers()),
-            Some(held) if stored.is_older_than(held) => Failure::Lost(older()),
-            Some(held) if stored.holds_the_keys_of(held) => Failure::HoldsAllKeys(reason),
-            _ => Failure::Sealed(reason),
+            Some(held) if !stored.is_proven_to(held) => UnsealError::Lost(forged()),
+            Some(held) if stored.is_older_than(held) => UnsealError::Lost(older()),
+            Some(held) if stored.holds_the_keys_of(held) => UnsealError::HoldsAllKeys(reason),
+            _ => UnsealError::Sealed(reason),
         };
         let found;
         let provider = match key {
@@ -93,7 +99,7 @@ impl Sealer {
         };
         let keyring = stored.open(provider).await.map_err(|reason| match reason {
             // It names the right seal key but does not decrypt, so the writer did not have that key.
-            SealedReason::Damaged(_) => Failure::Lost(reason),
+            SealedReason::Damaged(_) => UnsealError::Lost(reason),
             other => without_key(other),
         })?;
         accept(stored, held, keyring)
@@ -106,17 +112,21 @@ impl Sealer {
 }
 
 /// Checks that a decrypted keyring may replace the one in memory.
-fn accept(stored: &StoredKeyring, held: Option<&Held>, keyring: Keyring) -> Result<Held, Failure> {
+fn accept(
+    stored: &StoredKeyring,
+    held: Option<&LoadedKeyring>,
+    keyring: Keyring,
+) -> Result<LoadedKeyring, UnsealError> {
     match held {
-        Some(Held { keyring: held, .. })
+        Some(LoadedKeyring { keyring: held, .. })
             if held.id() == keyring.id() && held.generation() > keyring.generation() =>
         {
-            Err(Failure::Lost(older()))
+            Err(UnsealError::Lost(older()))
         }
         // This node may still have a leaked seal key, so decrypting with it does not prove that the keyring
         // is genuine.
-        Some(held) if !keyring.follows(&held.keyring) => Err(Failure::Lost(strangers())),
-        _ => Ok(Held {
+        Some(held) if !keyring.follows(&held.keyring) => Err(UnsealError::Lost(forged())),
+        _ => Ok(LoadedKeyring {
             keyring: Arc::new(keyring),
             number: stored.number,
             seal_key_id: stored.seal_key_id().to_owned(),
@@ -130,7 +140,7 @@ fn older() -> SealedReason {
     SealedReason::Damaged("an older keyring was put back".to_owned())
 }
 
-fn strangers() -> SealedReason {
+fn forged() -> SealedReason {
     SealedReason::Damaged("what is stored was written by somebody without its keys".to_owned())
 }
 

@@ -11,13 +11,13 @@
 //! key or keyring. A node with a Shamir seal, or one that was sealed manually, waits for an operator.
 
 use super::{
-    attempt::{Failure, Standing},
+    attempt::{NextAction, UnsealError},
     error::SealError,
-    held::Held,
+    loaded_keyring::LoadedKeyring,
     provider::SealProvider,
     reason::SealedReason,
     sealer::Sealer,
-    stored_keyring::{self, Found},
+    stored_keyring::{self, KeyringSlot},
 };
 use conclave_backoff::Backoff;
 use conclave_cluster::{
@@ -39,7 +39,7 @@ const PAUSE: Duration = Duration::from_millis(200);
 /// The maximum backoff after errors.
 const PAUSE_MAX: Duration = Duration::from_secs(10);
 /// How long a node waits for one with a newer keyring to restore it, before it stores its own.
-const OTHERS_WAIT: Duration = Duration::from_secs(5);
+const RESTORE_DELAY: Duration = Duration::from_secs(5);
 
 /// Unseals the node and follows every later write of the keyring, until the sealer is dropped. It restarts
 /// after a panic: without this loop, a node would look healthy and then stay sealed after the next rotation.
@@ -60,26 +60,26 @@ async fn follow(sealer: &Weak<Sealer>, changes: &mut broadcast::Receiver<Change>
     loop {
         let Some(sealer) = sealer.upgrade() else { return };
         let standing = sealer.unseal().await;
-        if standing != Standing::HoldsLost {
+        if standing != NextAction::HoldsLost {
             lost_since = None;
         }
-        if standing != Standing::Hindered {
+        if standing != NextAction::Hindered {
             backoff.reset();
         }
         let pause = match standing {
-            Standing::Settled => None,
-            Standing::AwaitsKeyring => Some(PAUSE),
-            Standing::HoldsLost => {
+            NextAction::Settled => None,
+            NextAction::AwaitsKeyring => Some(PAUSE),
+            NextAction::HoldsLost => {
                 let since = *lost_since.get_or_insert_with(Instant::now);
-                Some(match put_back(&sealer, since).await {
+                Some(match restore_keyring(&sealer, since).await {
                     Ok(()) => PAUSE,
                     Err(error) => {
                         tracing::warn!(target: LOG_TARGET, %error, "the keyring could not be put back yet");
-                        Sealer::PATIENCE
+                        Sealer::QUORUM_TIMEOUT
                     }
                 })
             }
-            Standing::Hindered => Some(backoff.pause()),
+            NextAction::Hindered => Some(backoff.pause()),
         };
         // If the state is unreadable, retry after a pause instead of on every unrelated write.
         let keyring_secret = sealer.read_place().map(|place| place.secret());
@@ -106,13 +106,13 @@ async fn follow(sealer: &Weak<Sealer>, changes: &mut broadcast::Receiver<Change>
 }
 
 /// Stores this node's keyring again, unless another node has done so or has priority.
-async fn put_back(sealer: &Sealer, lost_since: Instant) -> Result<(), SealError> {
+async fn restore_keyring(sealer: &Sealer, lost_since: Instant) -> Result<(), SealError> {
     let held = sealer.held()?;
-    let is_due = |last_number| last_number == Some(held.number) || lost_since.elapsed() >= OTHERS_WAIT;
+    let is_due = |last_number| last_number == Some(held.number) || lost_since.elapsed() >= RESTORE_DELAY;
     if !is_due(sealer.read_place()?.last_number) {
         return Ok(());
     }
-    let deadline = Instant::now() + Sealer::PATIENCE;
+    let deadline = Instant::now() + Sealer::QUORUM_TIMEOUT;
     sealer.cluster.read_barrier(deadline).await?;
     let place = sealer.read_place()?;
     if !is_due(place.last_number) {
@@ -121,13 +121,13 @@ async fn put_back(sealer: &Sealer, lost_since: Instant) -> Result<(), SealError>
     let provider = wrapping_of(sealer, &held)?;
     let made_ms = Some(held.data_key_made_ms);
     let command = match place.found {
-        Found::Nothing => stored_keyring::create_command(&held.keyring, made_ms, &*provider).await?,
-        Found::NoKeyring(occupant) => {
+        KeyringSlot::Nothing => stored_keyring::create_command(&held.keyring, made_ms, &*provider).await?,
+        KeyringSlot::NoKeyring(occupant) => {
             stored_keyring::replace_command(&occupant, &held.keyring, &held.keyring, made_ms, &*provider)
                 .await?
         }
-        Found::Keyring(stored) => match sealer.open(&stored, Some(&held), None).await {
-            Err(Failure::Lost(_)) => {
+        KeyringSlot::Keyring(stored) => match sealer.open(&stored, Some(&held), None).await {
+            Err(UnsealError::Lost(_)) => {
                 stored_keyring::replace_command(
                     &stored.occupant,
                     &held.keyring,
@@ -160,7 +160,7 @@ async fn put_back(sealer: &Sealer, lost_since: Instant) -> Result<(), SealError>
 
 /// Chooses the seal key for a restored keyring: the previous one if possible. Even if that key is outdated,
 /// the other nodes then report which key they need.
-fn wrapping_of(sealer: &Sealer, held: &Held) -> Result<Arc<dyn SealProvider>, SealedReason> {
+fn wrapping_of(sealer: &Sealer, held: &LoadedKeyring) -> Result<Arc<dyn SealProvider>, SealedReason> {
     match &held.lock {
         Some(lock) => Ok(Arc::new(lock.clone().held_with(&held.keyring))),
         None => {

@@ -2,8 +2,8 @@
 //! restart or sealing the node discards them.
 
 use super::{
-    DealtKey, Gathering, Share, ShareError,
-    entering::Entering,
+    Gathering, ShamirKeyInfo, Share, ShareError,
+    collector::ShareCollector,
     rekeying::{NewKey, Rekey},
 };
 use crate::{Key, PgpKey};
@@ -15,13 +15,13 @@ use std::{
 use zeroize::Zeroizing;
 
 /// How long the new shares can be fetched again after a rekey, in case the response was lost.
-const HEARD_WITHIN: Duration = Duration::from_secs(600);
+const SHARE_RETENTION: Duration = Duration::from_secs(600);
 
 /// The attempts in progress, at most one of each kind.
 #[derive(Default)]
-pub struct InHand {
-    opening: Mutex<Option<Entering>>,
-    proof: Mutex<Option<Proof>>,
+pub struct ShareAttempts {
+    opening: Mutex<Option<ShareCollector>>,
+    proof: Mutex<Option<RootTokenAttempt>>,
     rekey: Mutex<Option<Rekey>>,
 }
 
@@ -35,12 +35,12 @@ pub enum NewRootToken {
 }
 
 /// A root token generation in progress.
-struct Proof {
-    entering: Entering,
+struct RootTokenAttempt {
+    entering: ShareCollector,
     to: NewRootToken,
 }
 
-impl InHand {
+impl ShareAttempts {
     /// Discards all attempts, except a rekey whose new key may have taken effect without confirmation.
     pub fn forget(&self) {
         *lock(&self.opening) = None;
@@ -49,10 +49,10 @@ impl InHand {
     }
 
     /// Returns the unseal progress for this key.
-    pub fn opening(&self, key: &DealtKey) -> Gathering {
+    pub fn opening(&self, key: &ShamirKeyInfo) -> Gathering {
         let opening = lock(&self.opening);
         let entering = opening.as_ref().filter(|entering| entering.key() == key);
-        let gathering = entering.map(Entering::gathering);
+        let gathering = entering.map(ShareCollector::gathering);
         gathering
             .filter(|gathering| gathering.progress > 0)
             .unwrap_or(Gathering {
@@ -63,10 +63,15 @@ impl InHand {
     }
 
     /// Adds an unseal key for `key`, the current seal key. Returns the reconstructed key at the threshold.
-    pub fn open_with(&self, key: &DealtKey, share: Share, from: IpAddr) -> Result<Option<Key>, ShareError> {
+    pub fn open_with(
+        &self,
+        key: &ShamirKeyInfo,
+        share: Share,
+        from: IpAddr,
+    ) -> Result<Option<Key>, ShareError> {
         let mut opening = lock(&self.opening);
         opening.take_if(|entering| entering.key() != key);
-        let entering = opening.get_or_insert_with(|| Entering::of(key.clone()));
+        let entering = opening.get_or_insert_with(|| ShareCollector::of(key.clone()));
         entering.enter(share, from)
     }
 
@@ -78,14 +83,14 @@ impl InHand {
     }
 
     /// Starts a root token generation.
-    pub fn begin_proof(&self, key: DealtKey, to: NewRootToken) -> Result<Gathering, ShareError> {
+    pub fn begin_proof(&self, key: ShamirKeyInfo, to: NewRootToken) -> Result<Gathering, ShareError> {
         let mut proof = lock(&self.proof);
         if proof.is_some() {
             return Err(ShareError::AlreadyBegun);
         }
-        let entering = Entering::of(key);
+        let entering = ShareCollector::of(key);
         let gathering = entering.gathering();
-        *proof = Some(Proof { entering, to });
+        *proof = Some(RootTokenAttempt { entering, to });
         Ok(gathering)
     }
 
@@ -105,7 +110,7 @@ impl InHand {
         from: IpAddr,
     ) -> Result<Option<(String, NewRootToken)>, ShareError> {
         let mut proof = lock(&self.proof);
-        let Proof { entering, to } = proof.as_mut().ok_or(ShareError::NotBegun)?;
+        let RootTokenAttempt { entering, to } = proof.as_mut().ok_or(ShareError::NotBegun)?;
         entering.check_nonce(nonce)?;
         let is_proven = entering.enter(share, from)?.is_some();
         Ok(is_proven.then(|| (entering.key().id().to_owned(), to.clone())))
@@ -123,8 +128,8 @@ impl InHand {
 
     /// If the shares of `key` were never delivered, returns the previous key, whose shares the operators
     /// have, and the new one.
-    pub fn unheard(&self, key: &DealtKey) -> Option<(DealtKey, Arc<NewKey>)> {
-        self.rekey().as_ref()?.unheard(key)
+    pub fn undelivered(&self, key: &ShamirKeyInfo) -> Option<(ShamirKeyInfo, Arc<NewKey>)> {
+        self.rekey().as_ref()?.undelivered(key)
     }
 
     /// Marks this rekey as stored and its shares as returned. They are discarded after [`SHARE_RETENTION`].
@@ -135,7 +140,7 @@ impl InHand {
         }
         let (in_hand, nonce) = (Arc::downgrade(self), nonce.to_owned());
         tokio::spawn(async move {
-            tokio::time::sleep(HEARD_WITHIN).await;
+            tokio::time::sleep(SHARE_RETENTION).await;
             if let Some(in_hand) = in_hand.upgrade() {
                 in_hand.end_rekey(&nonce);
             }

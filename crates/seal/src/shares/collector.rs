@@ -1,6 +1,6 @@
 //! Collects the shares that operators submit one at a time, possibly from different hosts.
 
-use super::{DealtKey, Share, ShareError, Sharing};
+use super::{ShamirKeyInfo, Share, ShareError, Sharing};
 use crate::Key;
 use conclave_types::{name::Uuid, random::random_bytes};
 use std::{mem, net::IpAddr};
@@ -17,15 +17,15 @@ pub struct Gathering {
 }
 
 /// The valid shares of one key that have been submitted.
-pub struct Entering {
+pub struct ShareCollector {
     nonce: String,
-    key: DealtKey,
+    key: ShamirKeyInfo,
     entered: Vec<(Share, IpAddr)>,
 }
 
-impl Entering {
+impl ShareCollector {
     /// Starts an attempt with no shares.
-    pub fn of(key: DealtKey) -> Self {
+    pub fn of(key: ShamirKeyInfo) -> Self {
         Self {
             nonce: nonce(),
             key,
@@ -34,7 +34,7 @@ impl Entering {
     }
 
     /// The key whose shares are collected.
-    pub fn key(&self) -> &DealtKey {
+    pub fn key(&self) -> &ShamirKeyInfo {
         &self.key
     }
 
@@ -112,11 +112,11 @@ mod tests {
     }
 
     #[test]
-    fn progress_has_right_and_different_shares_only() {
+    fn progress_counts_only_valid_distinct_shares() {
         let sharing = Sharing::new(4, 3).unwrap();
-        let (dealt, key, shares) = DealtKey::deal(sharing);
-        let (_, _, foreign) = DealtKey::deal(sharing);
-        let mut entering = Entering::of(dealt);
+        let (dealt, key, shares) = ShamirKeyInfo::deal(sharing);
+        let (_, _, foreign) = ShamirKeyInfo::deal(sharing);
+        let mut entering = ShareCollector::of(dealt);
         let nonce = entering.nonce().to_owned();
         for (share, progress, refusal) in [
             (&shares[0], 1, None),
@@ -137,9 +137,9 @@ mod tests {
     }
 
     #[test]
-    fn who_resets_takes_back_the_own_shares_alone() {
-        let (dealt, _, shares) = DealtKey::deal(Sharing::new(3, 3).unwrap());
-        let mut entering = Entering::of(dealt);
+    fn a_reset_discards_only_the_callers_shares() {
+        let (dealt, _, shares) = ShamirKeyInfo::deal(Sharing::new(3, 3).unwrap());
+        let mut entering = ShareCollector::of(dealt);
         for (share, from) in shares.into_iter().zip([HERE, ELSEWHERE]) {
             assert!(entering.enter(share, from).is_ok());
         }

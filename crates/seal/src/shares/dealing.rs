@@ -1,6 +1,6 @@
 //! A request to generate a Shamir seal key: the number of shares, the threshold and the recipients.
 
-use super::{DealtKey, Share, ShareError, Sharing};
+use super::{ShamirKeyInfo, Share, ShareError, Sharing};
 use crate::{Given, Key, PgpKey};
 
 /// The parameters for generating and splitting a seal key.
@@ -41,8 +41,8 @@ impl Dealing {
 
     /// Generates and splits a key. The shares are encrypted here, so that this cannot fail after the key has
     /// taken effect.
-    pub fn deal(&self) -> Result<(DealtKey, Key, Vec<Given<Share>>), ShareError> {
-        let (dealt, key, shares) = DealtKey::deal(self.sharing);
+    pub fn deal(&self) -> Result<(ShamirKeyInfo, Key, Vec<Given<Share>>), ShareError> {
+        let (dealt, key, shares) = ShamirKeyInfo::deal(self.sharing);
         let given = if self.holders.is_empty() {
             shares.into_iter().map(Given::InClear).collect()
         } else {

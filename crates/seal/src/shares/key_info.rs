@@ -7,14 +7,14 @@ use sha2::{Digest as _, Sha256};
 
 /// Identifies a Shamir seal key and its shares.
 #[derive(Clone, PartialEq, Eq)]
-pub struct DealtKey {
+pub struct ShamirKeyInfo {
     /// For example `shared-3-of-5-`, followed by a truncated hash of the key.
     id: String,
     sharing: Sharing,
     shares: Vec<Digest>,
 }
 
-impl DealtKey {
+impl ShamirKeyInfo {
     /// Generates a key and splits it into shares.
     pub fn deal(sharing: Sharing) -> (Self, Key, Vec<Share>) {
         let key = Key::random();
@@ -83,9 +83,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn its_id_says_how_it_was_dealt() {
+    fn the_id_contains_the_threshold_and_share_count() {
         let sharing = Sharing::new(5, 3).unwrap();
-        let (dealt, key, _) = DealtKey::deal(sharing);
+        let (dealt, key, _) = ShamirKeyInfo::deal(sharing);
         assert!(dealt.id().starts_with("shared-3-of-5-"), "{}", dealt.id());
         assert_eq!(sharing_of(dealt.id()), Some(sharing));
         assert!(
@@ -107,8 +107,8 @@ mod tests {
     #[test]
     fn shares_of_another_key_and_changed_ones_are_known_at_once() {
         let sharing = Sharing::new(3, 2).unwrap();
-        let (dealt, key, shares) = DealtKey::deal(sharing);
-        let (_, _, others) = DealtKey::deal(sharing);
+        let (dealt, key, shares) = ShamirKeyInfo::deal(sharing);
+        let (_, _, others) = ShamirKeyInfo::deal(sharing);
         assert!(shares.iter().all(|share| dealt.has(share)) && !others.iter().any(|share| dealt.has(share)));
         for at in 0..Share::BYTES {
             let mut changed = *shares[0].as_bytes();

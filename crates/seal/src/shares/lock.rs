@@ -5,7 +5,7 @@
 //! after a rekey. A leak rotation changes the holders' key, and the new one can be obtained only with the
 //! seal key.
 
-use super::{DealtKey, dealt::sharing_of, share::Digest};
+use super::{ShamirKeyInfo, key_info::sharing_of, share::Digest};
 use crate::{
     Key, Keyring, ProviderError, SealProvider,
     wrapping::{unwrap, wrap},
@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 /// The data stored next to a keyring with a Shamir seal. It contains no plaintext key.
 #[derive(Clone)]
 pub struct ShareLock {
-    dealt: DealtKey,
+    dealt: ShamirKeyInfo,
     /// The holders' key, wrapped with the seal key.
     holders_key: Vec<u8>,
 }
@@ -31,7 +31,7 @@ pub struct OpenLock {
 
 /// The stored form, which goes in the envelope's `wrapped_key`.
 #[derive(Serialize, Deserialize)]
-struct Written {
+struct StoredShareLock {
     shares: Vec<Digest>,
     holders_key: Vec<u8>,
     wrapped: Vec<u8>,
@@ -39,7 +39,7 @@ struct Written {
 
 impl ShareLock {
     /// Wraps the holders' key of `keyring` with the seal key.
-    pub fn new(dealt: DealtKey, key: &Key, keyring: &Keyring) -> Self {
+    pub fn new(dealt: ShamirKeyInfo, key: &Key, keyring: &Keyring) -> Self {
         let holders_key = wrap(key, &keyring.holders_key(), &context(&dealt));
         Self { dealt, holders_key }
     }
@@ -47,15 +47,15 @@ impl ShareLock {
     /// Decodes the lock from the fields of a keyring's envelope. Returns `None` if it is not a Shamir seal.
     pub fn read(seal_key_id: &str, wrapped_key: &[u8]) -> Option<Self> {
         sharing_of(seal_key_id)?;
-        let written: Written = codec::decode(wrapped_key).ok()?;
+        let written: StoredShareLock = codec::decode(wrapped_key).ok()?;
         Some(Self {
-            dealt: DealtKey::read(seal_key_id, written.shares)?,
+            dealt: ShamirKeyInfo::read(seal_key_id, written.shares)?,
             holders_key: written.holders_key,
         })
     }
 
     /// The description of the seal key.
-    pub fn dealt(&self) -> &DealtKey {
+    pub fn dealt(&self) -> &ShamirKeyInfo {
         &self.dealt
     }
 
@@ -78,7 +78,7 @@ impl ShareLock {
 }
 
 /// The associated data covers all unencrypted fields, so the share digests cannot be replaced.
-fn context(dealt: &DealtKey) -> Vec<u8> {
+fn context(dealt: &ShamirKeyInfo) -> Vec<u8> {
     let label: &[u8] = b"conclave holders key under shares 1\0";
     [
         label,
@@ -95,7 +95,7 @@ impl SealProvider for OpenLock {
     }
 
     fn wrap<'a>(&'a self, key: &'a Key, context: &'a [u8]) -> BoxFuture<'a, Result<Vec<u8>, ProviderError>> {
-        let written = Written {
+        let written = StoredShareLock {
             shares: self.lock.dealt.share_digests().to_vec(),
             holders_key: self.lock.holders_key.clone(),
             wrapped: wrap(&self.holders_key, key, context),
@@ -108,7 +108,7 @@ impl SealProvider for OpenLock {
         wrapped: &'a [u8],
         context: &'a [u8],
     ) -> BoxFuture<'a, Result<Key, ProviderError>> {
-        let written = codec::decode::<Written>(wrapped).ok();
+        let written = codec::decode::<StoredShareLock>(wrapped).ok();
         let key = written.and_then(|written| unwrap(&self.holders_key, &written.wrapped, context).ok());
         let cannot = || ProviderError::CannotUnwrap {
             id: self.id().to_owned(),
@@ -127,8 +127,8 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn holders_wrap_anew_and_the_shares_still_open_it() {
-        let (dealt, key, _) = DealtKey::deal(Sharing::new(3, 2).unwrap());
+    async fn the_shares_still_work_after_a_node_rewraps_the_keyring() {
+        let (dealt, key, _) = ShamirKeyInfo::deal(Sharing::new(3, 2).unwrap());
         let keyring = keyring();
         let lock = ShareLock::new(dealt, &key, &keyring);
         let first = Key::random();
@@ -156,7 +156,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_was_stored_opens_with_its_shares() {
+    async fn the_golden_lock_unwraps_with_its_shares() {
         let wrapped = golden("shared_wrapped_key");
         let id = String::from_utf8(golden("shared_seal_key_id")).unwrap();
         let lock = ShareLock::read(&id, &wrapped).unwrap();
@@ -167,7 +167,7 @@ mod tests {
         let opened = lock.open(&key).unwrap();
         assert!(opened.holders_key == keyring().holders_key());
         assert!(opened.unwrap(&wrapped, b"context").await.unwrap() == Key::from([0xee; 32]));
-        let written: Written = codec::decode(&wrapped).unwrap();
+        let written: StoredShareLock = codec::decode(&wrapped).unwrap();
         assert_eq!(codec::encode(&written), wrapped);
     }
 }

@@ -16,11 +16,11 @@
 //!
 //! A node has the seal key only while it decrypts the keyring.
 
+mod attempts;
+mod collector;
 mod dealing;
-mod dealt;
-mod entering;
 mod error;
-mod in_hand;
+mod key_info;
 mod lock;
 mod rekeying;
 mod scheme;
@@ -28,14 +28,14 @@ mod share;
 mod sharing;
 mod source;
 
+pub use attempts::NewRootToken;
+pub(super) use attempts::ShareAttempts;
+pub use collector::Gathering;
 pub use dealing::Dealing;
-pub(super) use dealt::{DealtKey, sharing_of};
-pub use entering::Gathering;
 pub use error::ShareError;
-pub(super) use in_hand::InHand;
-pub use in_hand::NewRootToken;
+pub(super) use key_info::{ShamirKeyInfo, sharing_of};
 pub(super) use lock::ShareLock;
-pub(super) use rekeying::{NewKey, Next, Rekey};
+pub(super) use rekeying::{NewKey, Rekey, RekeyStep};
 pub use rekeying::{NewRekey, Rekeyed, Rekeying, Replacing, Verified};
 pub use share::Share;
 pub use sharing::Sharing;

@@ -8,7 +8,7 @@
 //! retains the new shares, and the old ones still unseal it. If the write succeeded, a lost response can be
 //! fetched again for a while. Both cases require a threshold of the old shares again, with the same nonce.
 
-use super::{Dealing, DealtKey, Gathering, Share, ShareError, Sharing, entering::Entering};
+use super::{Dealing, Gathering, ShamirKeyInfo, Share, ShareError, Sharing, collector::ShareCollector};
 use crate::{Given, Key};
 use std::{mem, net::IpAddr, sync::Arc};
 
@@ -74,7 +74,7 @@ pub enum Verified {
 /// A rekey attempt in progress.
 pub struct Rekey {
     wanted: NewRekey,
-    present: Entering,
+    present: ShareCollector,
     stage: Stage,
     /// Whether verification has reached the threshold at least once, so that the new key may have been
     /// stored.
@@ -85,7 +85,7 @@ enum Stage {
     /// Collecting shares of the current key.
     Begun,
     /// The new shares were returned, and are being collected for verification.
-    Verifying(Entering),
+    Verifying(ShareCollector),
     /// The new key may have been stored, but its shares have not been returned.
     Storing(Arc<NewKey>),
     /// The new key is stored and its shares were returned, but the response may have been lost.
@@ -94,13 +94,13 @@ enum Stage {
 
 /// A new seal key with its shares.
 pub struct NewKey {
-    pub dealt: DealtKey,
+    pub dealt: ShamirKeyInfo,
     pub key: Key,
     shares: Arc<Vec<Given<Share>>>,
 }
 
 /// What to do after a share of the current key was submitted.
-pub enum Next {
+pub enum RekeyStep {
     /// Return this to the caller.
     Tell(Rekeyed),
     /// Store the new key before responding.
@@ -109,10 +109,10 @@ pub enum Next {
 
 impl Rekey {
     /// Starts an attempt with no shares.
-    pub fn new(wanted: NewRekey, present: DealtKey) -> Self {
+    pub fn new(wanted: NewRekey, present: ShamirKeyInfo) -> Self {
         Self {
             wanted,
-            present: Entering::of(present),
+            present: ShareCollector::of(present),
             stage: Stage::Begun,
             is_tried: false,
         }
@@ -171,7 +171,7 @@ impl Rekey {
 
     /// If the shares of `key` were never delivered, returns the previous key, whose shares the operators
     /// have, and the new one.
-    pub fn unheard(&self, key: &DealtKey) -> Option<(DealtKey, Arc<NewKey>)> {
+    pub fn undelivered(&self, key: &ShamirKeyInfo) -> Option<(ShamirKeyInfo, Arc<NewKey>)> {
         match &self.stage {
             Stage::Storing(new) if new.dealt == *key => Some((self.present.key().clone(), new.clone())),
             _ => None,
@@ -192,7 +192,7 @@ impl Rekey {
     }
 
     /// Adds a share of the key that is being, or has just been, replaced.
-    pub fn enter(&mut self, nonce: &str, share: Share, from: IpAddr) -> Result<Next, ShareError> {
+    pub fn enter(&mut self, nonce: &str, share: Share, from: IpAddr) -> Result<RekeyStep, ShareError> {
         if let Stage::Verifying(verifying) = &self.stage {
             return Err(ShareError::AwaitsVerification {
                 nonce: verifying.nonce().to_owned(),
@@ -200,28 +200,28 @@ impl Rekey {
         }
         self.present.check_nonce(nonce)?;
         if self.present.enter(share, from)?.is_none() {
-            return Ok(Next::Tell(Rekeyed::Progress(self.standing())));
+            return Ok(RekeyStep::Tell(Rekeyed::Progress(self.standing())));
         }
         if let Stage::Storing(new) | Stage::Answered(new) = &self.stage {
-            return Ok(Next::Store(new.clone()));
+            return Ok(RekeyStep::Store(new.clone()));
         }
         let new = NewKey::deal(&self.wanted.dealing)?;
         if self.wanted.replacing == Replacing::AtOnce {
             let new = Arc::new(new);
             self.stage = Stage::Storing(new.clone());
-            return Ok(Next::Store(new));
+            return Ok(RekeyStep::Store(new));
         }
-        let verifying = Entering::of(new.dealt);
+        let verifying = ShareCollector::of(new.dealt);
         let verification_nonce = Some(verifying.nonce().to_owned());
         self.stage = Stage::Verifying(verifying);
-        Ok(Next::Tell(Rekeyed::Dealt {
+        Ok(RekeyStep::Tell(Rekeyed::Dealt {
             shares: new.shares,
             verification_nonce,
         }))
     }
 
     /// Returns the collector of the new shares, during verification.
-    pub fn verifying(&mut self) -> Result<&mut Entering, ShareError> {
+    pub fn verifying(&mut self) -> Result<&mut ShareCollector, ShareError> {
         match &mut self.stage {
             Stage::Verifying(entering) => Ok(entering),
             _ => Err(ShareError::NoVerification),

@@ -85,7 +85,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_are_dealt_as_they_always_were() {
+    fn the_share_format_is_stable() {
         let coefficients = [[0x66; 32], [0x77; 32]].map(Key::from);
         let shares = split_by(&Key::from([0x55; 32]), &coefficients, 5);
         let written: Vec<u8> = shares.iter().flat_map(|share| *share.as_bytes()).collect();

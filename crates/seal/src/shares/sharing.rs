@@ -49,7 +49,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_shares_a_key_is_a_sharing() {
+    fn invalid_share_counts_and_thresholds_are_rejected() {
         for (shares, threshold) in [(1, 1), (2, 2), (5, 3), (255, 255)] {
             let sharing = Sharing::new(shares, threshold).unwrap();
             assert_eq!(

@@ -1,6 +1,6 @@
 //! The [`SealSource`] of a node with a Shamir seal.
 
-use super::dealt::sharing_of;
+use super::key_info::sharing_of;
 use crate::{SealProvider, SealSource, SealedReason};
 use std::sync::Arc;
 
