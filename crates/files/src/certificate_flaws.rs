@@ -63,7 +63,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn refusals_are_told_in_words() {
+    fn certificate_errors_are_human_readable() {
         let told = |error: TlsError| error_in_words(&io::Error::new(io::ErrorKind::InvalidData, error));
         assert!(told(CertificateFlaw::OldVersion.into()).contains("version 1"));
         assert!(told(CertificateError::Revoked.into()).contains("revoked"));

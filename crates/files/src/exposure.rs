@@ -37,7 +37,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_group_may_read_what_root_gave_it_and_nobody_else_may() {
+    fn only_root_owned_keys_may_be_group_readable() {
         for (mode, owner, expected) in [
             (0o100_600, 7, Exposure::None),
             (0o100_400, 0, Exposure::None),

@@ -478,7 +478,7 @@ mod tests {
     }
 
     #[test]
-    fn what_would_leave_one_out_is_refused_with_line_and_cause() {
+    fn a_corrupt_block_is_rejected_with_line_and_cause() {
         let (a, b) = (certificate(), certificate());
         let after_a = a.lines().count() + 1;
         let cut = &b[..b.len() / 2];
@@ -528,7 +528,7 @@ mod tests {
 
     /// Such files must stay accepted for compatibility.
     #[test]
-    fn what_is_no_plain_certificate_is_left_out_with_a_word_while_one_remains() {
+    fn unsupported_blocks_are_skipped_with_a_warning_if_a_certificate_remains() {
         let (a, b) = (certificate(), certificate());
         let after_a = a.lines().count() + 1;
         for (other, cause) in [
@@ -562,7 +562,7 @@ mod tests {
     }
 
     #[test]
-    fn what_follows_a_good_key_does_not_spoil_it() {
+    fn errors_after_a_usable_key_are_only_warnings() {
         let (key, other) = (
             KeyPair::generate().unwrap(),
             KeyPair::generate().unwrap().serialize_pem(),

@@ -82,7 +82,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn every_encoding_that_says_what_it_is_gives_the_same_text(text in "[ -~]{2}\\PC{0,40}\r?\n?") {
+        fn every_detectable_encoding_gives_the_same_text(text in "[ -~]{2}\\PC{0,40}\r?\n?") {
             let marked = [UTF_8_MARK, text.as_bytes()].concat();
             for saved in [
                 text.as_bytes().to_vec(),
@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_in_another_encoding_is_refused_with_its_line() {
+    fn other_encodings_are_rejected_with_the_line() {
         let latin_1 = b"a = 1\n\n# B\xfcro\n";
         assert_eq!(decode(latin_1).unwrap_err().line, Some(3));
         assert_eq!(decode(b"a\rb\r\n\xfc").unwrap_err().line, Some(3));
