@@ -1,5 +1,7 @@
-//! Where a request goes: its namespace, which header and path name together, and what is mounted there. The table of routes
-//! knows the path by what answers at the mount, wherever that lies: `team/kv/data/a` as `/kv2/data/a`.
+//! Resolves a request's namespace and mount, and dispatches it to the route table.
+//!
+//! The namespace comes from the header and the path together. Routes are keyed by backend, wherever that is
+//! mounted: `team/kv/data/a` is routed as `/kv2/data/a`.
 
 use super::{
     audit_path,
@@ -35,23 +37,21 @@ use std::sync::{
 use tokio::time::Instant;
 use tower::Service;
 
-/// Where a request goes, for its handler.
+/// The namespace, mount and path of a request, as its handler sees them.
 #[derive(Clone)]
 pub struct Address {
-    /// In which namespace.
     pub namespace: Namespace,
-    /// To which of its mounts.
     pub mounted: Arc<Mounted>,
     /// The path within the namespace, as policies see it: `kv/data/a`.
     pub path: Arc<str>,
-    /// What serves the mount.
+    /// The backend that serves the mount.
     pub backend: &'static Backend,
-    /// All that this node can serve.
+    /// All backends of this node.
     pub backends: Backends,
 }
 
 impl Address {
-    /// That of a request whose path led there. `None`: nothing is mounted there.
+    /// Returns `None` if nothing is mounted at the path.
     pub fn of(way: &Way) -> Option<Self> {
         Some(Self {
             namespace: way.namespace.clone(),
@@ -62,12 +62,12 @@ impl Address {
         })
     }
 
-    /// Under which all is stored that lies in the namespace.
+    /// The storage path of the namespace.
     pub fn home(&self) -> &NamespacePath {
         &self.namespace.home
     }
 
-    /// Where the mount's secrets lie.
+    /// The storage path of the mount's secrets.
     pub fn store(&self) -> StorePath {
         self.mounted.store()
     }
@@ -83,27 +83,28 @@ impl Address {
     }
 }
 
-/// What a request's path led to. It rides in the request's extensions.
+/// The result of resolving a request's path, which may have no mount. It is stored in the request's
+/// extensions.
 pub struct Way {
     pub namespace: Namespace,
-    /// Those in which that lies, the root first.
+    /// The ancestors of the namespace, starting with the root.
     pub above: Vec<Namespace>,
     /// The path within the namespace.
     pub path: Arc<str>,
-    /// `None`: nothing answers there.
+    /// `None` if nothing is mounted at the path.
     pub mounted: Option<Arc<Mounted>>,
-    /// What serves the mount.
+    /// The backend that serves the mount.
     pub backend: &'static Backend,
-    /// All that this node can serve.
+    /// All backends of this node.
     pub backends: Backends,
-    /// That it still leads there.
+    /// Preconditions that fail a command if the path resolves differently by then.
     pub(super) by: Vec<Precondition>,
-    /// It was seen that it does not.
+    /// Set once the path is known to resolve differently.
     leads_elsewhere: AtomicBool,
 }
 
 impl Way {
-    /// That of a request with these extensions.
+    /// Returns the resolved path from a request's extensions.
     pub fn of(extensions: &Extensions) -> &Arc<Self> {
         let way = extensions.get();
         way.expect("a request is addressed before it comes to the table of routes")
@@ -120,7 +121,7 @@ impl Way {
         Self::leading(edge, backends, within, &paths::decoded(encoded)?).await
     }
 
-    /// That to a path within a namespace.
+    /// Resolves a path, starting in the namespace `within`.
     pub(super) async fn leading(
         edge: &Edge,
         backends: Backends,
@@ -142,7 +143,8 @@ impl Way {
         })
     }
 
-    /// Looks again what this node has applied. Answers by what it still leads to the same.
+    /// Resolves the path again in this node's applied state. Returns new preconditions, or an error if the
+    /// result differs.
     pub(super) async fn look_again(
         &self,
         edge: &Edge,
@@ -153,13 +155,13 @@ impl Way {
         preconditions.ok_or(OperationError::JudgedAnew)
     }
 
-    /// The path within the mount. `None`: nothing is mounted there.
+    /// The path within the mount. `None` if nothing is mounted.
     pub fn rest(&self) -> Option<&str> {
         let mounted = self.mounted.as_ref()?;
         Some(self.path.get(mounted.path.len()..).unwrap_or_default())
     }
 
-    /// What a request for it asked, as its records say it: by a token with these policies, and by which lease, if it is one.
+    /// Describes the request for its audit entries, with the token's policies and its lease, if it has one.
     pub fn asked(&self, operation: Operation, policies: &[String], token: Option<LeaseId>) -> Arc<AskedPath> {
         let namespace = Some(self.namespace.path.as_str()).filter(|path| !path.is_empty());
         Arc::new(AskedPath {
@@ -171,7 +173,7 @@ impl Way {
         })
     }
 
-    /// Why nothing answers there. The path is the caller's own.
+    /// The error for a path without a route. It may quote the path, which came from the caller.
     pub(super) fn leads_nowhere(&self) -> Refusal {
         match &self.mounted {
             Some(mounted) => match mounted.mount.check_supported() {
@@ -190,11 +192,11 @@ impl Way {
         }
     }
 
-    /// The path by which the table knows it.
+    /// The path under which the route table has this request.
     fn route(&self) -> String {
         match self.rest() {
             Some(rest) => format!("/{}/{}", self.backend.route_prefix, paths::encoded(rest)),
-            // No route is called so.
+            // Matches no route, so the fallback handles it.
             None => "/".to_owned(),
         }
     }
@@ -226,8 +228,8 @@ impl ResolvedPath for Way {
     }
 }
 
-/// What commands can be told to look at. While a cluster is upgraded, or was just made, they can be told nothing; nor can
-/// anything be mounted or taken away then.
+/// Drops the preconditions while the state machine version is too old for them, during an upgrade or just
+/// after bootstrap. Mounts cannot be enabled or disabled then either.
 fn conditions(edge: &Edge, by: Vec<Precondition>) -> Vec<Precondition> {
     if edge.cluster.view().meta().rules_version < FETCH {
         return Vec::new();
@@ -237,7 +239,8 @@ fn conditions(edge: &Edge, by: Vec<Precondition>) -> Vec<Precondition> {
 
 const NAMESPACE: &str = "x-vault-namespace";
 
-/// As many names as a record has room for: it is kept for long, and each request has one.
+/// The policy names that fit into an audit entry. They are limited because every request has an entry, and
+/// entries are retained for a long time.
 fn some(policies: &[String]) -> Vec<String> {
     let mut room_bytes = 512_usize;
     let fits = |policy: &&String| {
@@ -247,7 +250,7 @@ fn some(policies: &[String]) -> Vec<String> {
     policies.iter().take_while(fits).cloned().collect()
 }
 
-/// Answers what no route leads to.
+/// The fallback handler for paths without a route.
 pub(super) async fn nowhere(Extension(way): Extension<Arc<Way>>) -> Refusal {
     way.leads_nowhere()
 }
@@ -267,8 +270,8 @@ impl Dispatcher {
     }
 }
 
-/// Has a request answered where it goes. Where that is somewhere else by the time that it is to be done, nothing was done:
-/// then what has no body begins anew, and others are told to.
+/// Routes a request. If its mount changes before its command applies, nothing is done: a request without a
+/// body is then routed once more, and the others get a 503.
 async fn answer(edge: &Edge, backends: Backends, table: &Router, request: Request) -> Response {
     if let Some(elsewhere) = paths::elsewhere(request.uri()) {
         return elsewhere.into_response();
@@ -288,7 +291,7 @@ async fn answer(edge: &Edge, backends: Backends, table: &Router, request: Reques
     }
 }
 
-/// An answer, and whether its request went where its path does not lead any more.
+/// A response, and whether the request's path resolves differently by now.
 enum Answered {
     There(Response),
     Elsewhere(Response),
@@ -326,7 +329,7 @@ async fn answer_once(edge: &Edge, backends: Backends, mut table: Router, mut req
     }
 }
 
-/// The same address with another path, which is encoded.
+/// Replaces the path of a URI. `path` is already percent-encoded.
 fn with_path(uri: &Uri, path: &str) -> Result<Uri, Refusal> {
     let path_and_query = match uri.query() {
         Some(query) => format!("{path}?{query}"),

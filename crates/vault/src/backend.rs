@@ -30,7 +30,7 @@ pub struct Backend {
     pub trailing_slash_is_significant: bool,
     /// The field of a response's `data` that becomes `wrapped_accessor` when the response is wrapped.
     pub accessor_field: Option<&'static str>,
-    /// What only an auth method has.
+    /// Set for auth methods only.
     pub auth: Option<AuthMethod>,
 }
 

@@ -1,5 +1,7 @@
-//! In which namespace a token or a lease lies: what names one ends in that namespace's id, unless it is the root. So requests
-//! about them are done there, whichever namespace they ask, and rights are judged there, as OpenBao does it.
+//! Redirects a request about a token or lease to the namespace that owns it.
+//!
+//! Outside the root namespace, a token or lease ID ends in its namespace's ID. As in OpenBao, a request about
+//! one is authorized and executed in that namespace, whichever namespace it was sent to.
 
 use super::{address::Way, body::Body, errors::Refusal, fields::Fields, judge::Held, lease_id};
 use conclave_api::Edge;
@@ -12,12 +14,12 @@ use hyper::{Method, http::request::Parts};
 use std::{net::IpAddr, sync::Arc};
 use tokio::time::Instant;
 
-/// The names of a new token in a namespace: `s.…`, or `s.….ID`.
+/// Generates a token and its accessor. The token is `s.…`, or `s.….ID` outside the root namespace.
 pub(super) fn token_names(namespace: &Namespace) -> Names {
     Names::random_within(Token::PREFIX, &ending(namespace))
 }
 
-/// What follows the name of something that lies in a namespace.
+/// The suffix of tokens and lease IDs in a namespace.
 pub fn ending(namespace: &Namespace) -> String {
     if namespace.is_root() {
         String::new()
@@ -26,13 +28,14 @@ pub fn ending(namespace: &Namespace) -> String {
     }
 }
 
-/// The id of the namespace in which a token lies that was presented, where it says so.
+/// The namespace ID in a token's suffix, if it has one.
 fn id_in_token(token: &str) -> Option<&str> {
     let (_, id) = token.strip_prefix(Token::PREFIX)?.split_once('.')?;
     Some(id).filter(|id| !id.is_empty())
 }
 
-/// The namespace of a token that somebody presents who calls from there, if it is none of these.
+/// Finds the namespace that a presented token names, unless it is one of `these`. `from` is the caller's
+/// address.
 pub(super) async fn elsewhere(
     edge: &Edge,
     these: &[&Namespace],
@@ -46,14 +49,14 @@ pub(super) async fn elsewhere(
     if these.iter().any(|namespace| namespace.id() == id) {
         return Ok(None);
     }
-    // Whoever makes one up has nobody look for its namespace.
+    // A forged token must not cause a search for its namespace.
     if !edge.leases.is_presented(token, from, deadline).await? {
         return Ok(None);
     }
     edge.mounts.namespace_by_id(id, deadline).await
 }
 
-/// Where a request goes that is about a token or a lease, given where it asked.
+/// Resolves the path again in the owning namespace if the request is about a token or lease of another one.
 pub(super) async fn way(
     edge: &Edge,
     parts: &mut Parts,
@@ -69,7 +72,7 @@ pub(super) async fn way(
             let named = match parts.method {
                 Method::POST | Method::PUT => {
                     let body = Body::read_early(edge, &mut parts.extensions).await?;
-                    // What is wrong with it is told by whoever does what it asks for.
+                    // The handler reports a malformed body.
                     let fields = Fields::read(&body).ok();
                     fields.and_then(|fields| fields.string(field).ok().flatten())
                 }
@@ -97,10 +100,10 @@ pub(super) async fn way(
     }
 }
 
-/// About what a request is.
+/// The token or lease that a request is about.
 enum About<'a> {
     OwnToken,
-    /// What its body names, or else its path.
+    /// The one in a body field, or otherwise in the path.
     Named {
         field: &'static str,
         in_path: Option<&'a str>,

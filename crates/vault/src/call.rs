@@ -22,7 +22,7 @@ pub struct Call<B = Bearer> {
     pub caller: Caller,
     /// The namespace, mount and path.
     pub address: Address,
-    /// The token that was presented, and what it may do.
+    /// The presented token and its permissions.
     pub bearer: B,
     /// The connection, and when the request arrived.
     pub arrival: Arc<Arrival>,
@@ -72,7 +72,7 @@ impl<B> Call<B> {
         }
     }
 
-    /// Where all of the namespace is stored.
+    /// The storage path of the namespace.
     pub fn home(&self) -> &NamespacePath {
         self.address.home()
     }
@@ -82,7 +82,7 @@ impl<B> Call<B> {
         self.uri.query()
     }
 
-    /// Until when what is begun now has to be done.
+    /// The deadline for an operation that starts now.
     pub fn deadline(&self) -> Instant {
         self.edge.deadline()
     }
@@ -94,7 +94,7 @@ impl Call {
         Self::new(parts, edge, bearer)
     }
 
-    /// Records that somebody looks at something, and brings this node up to date.
+    /// Writes the audit entry for a lookup of `what`. Afterwards this node's state is current.
     pub fn look<'a>(&'a self, what: &'a str) -> BoxFuture<'a, Result<(), OperationError>> {
         let operations = &self.edge.operations;
         Box::pin(async move {
@@ -104,7 +104,7 @@ impl Call {
         })
     }
 
-    /// Changes what is kept, all of it or nothing.
+    /// Changes records atomically. `change` may run more than once.
     pub async fn change<T: Send>(
         &self,
         what: &str,

@@ -1,4 +1,4 @@
-//! What lies around every answer.
+//! Vault's JSON response envelope, and the functions that build responses with it.
 
 use super::{times, tokens::Auth};
 use conclave_api::Answer;
@@ -10,7 +10,7 @@ use serde::Serialize;
 use serde_json::value::RawValue;
 use std::{collections::BTreeMap, time::Duration};
 
-/// Every answer with content. What is never there has to be named all the same.
+/// The body of every response that has one. Clients expect all fields, even those that are always empty.
 #[derive(Serialize)]
 struct Envelope<'a, T> {
     request_id: &'a str,
@@ -23,7 +23,7 @@ struct Envelope<'a, T> {
     auth: Option<&'a Auth<'a>>,
 }
 
-/// What is said of an answer that waits to be taken out.
+/// The `wrap_info` of a wrapped response.
 #[derive(Serialize)]
 pub(super) struct WrapInfo<'a> {
     pub(super) token: &'a str,
@@ -31,12 +31,12 @@ pub(super) struct WrapInfo<'a> {
     pub(super) ttl: u64,
     pub(super) creation_time: String,
     pub(super) creation_path: &'a str,
-    /// Of the token, or of the secret id, that is in it.
+    /// The accessor of the token or secret ID in the wrapped response.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) wrapped_accessor: Option<&'a str>,
 }
 
-/// What is said of a version beside its value.
+/// The metadata of a KV v2 version.
 #[derive(Serialize)]
 pub struct VersionMetadata {
     created_time: String,
@@ -58,7 +58,7 @@ impl VersionMetadata {
     }
 }
 
-/// `None` where nothing is said.
+/// Returns `None` if the secret has no custom metadata.
 pub fn custom_metadata(secret: &SecretFacts) -> Option<BTreeMap<String, String>> {
     let custom = &secret.metadata.custom;
     (!custom.is_empty()).then(|| custom.clone())
@@ -68,12 +68,13 @@ pub fn is_destroyed(version: &VersionFacts) -> bool {
     version.state == VersionState::Destroyed
 }
 
-/// When it was or will be deleted; empty where it was destroyed, which is told elsewhere.
+/// When the version was or will be deleted. Empty for a destroyed version, which has the `destroyed` flag
+/// instead.
 pub fn deletion_time(version: &VersionFacts) -> String {
     times::time_or_nothing(version.hidden_ms.filter(|_| !is_destroyed(version)))
 }
 
-/// An object, as it is, within an answer.
+/// A JSON object that is copied into a response verbatim.
 #[derive(Clone, Copy, Serialize)]
 #[serde(transparent)]
 pub struct AsItIs<'a>(&'a RawValue);
@@ -84,12 +85,12 @@ impl<'a> AsItIs<'a> {
     }
 }
 
-/// Answers with content.
+/// A 200 with `data`.
 pub fn answer(caller: &Caller, data: &impl Serialize) -> Answer {
     enveloped(StatusCode::OK, caller, Some(data), &[])
 }
 
-/// Answers with content that its reader should look at again after so long.
+/// A 200 with `data` and a `lease_duration`, after which the client should read again.
 pub fn answer_for(caller: &Caller, data: &impl Serialize, lease: Duration) -> Answer {
     let envelope = Envelope {
         lease_duration: lease.as_secs(),
@@ -98,22 +99,22 @@ pub fn answer_for(caller: &Caller, data: &impl Serialize, lease: Duration) -> An
     written(StatusCode::OK, &envelope)
 }
 
-/// Answers with content, and with what the caller should know of the request.
+/// A 200 with `data` and warnings.
 pub fn answer_with_warnings(caller: &Caller, data: &impl Serialize, warnings: &[String]) -> Answer {
     enveloped(StatusCode::OK, caller, Some(data), warnings)
 }
 
-/// Says of what was asked for that it is gone, and what is still known of it.
+/// A 404 with the metadata that remains of something deleted.
 pub fn gone(caller: &Caller, data: &impl Serialize) -> Answer {
     enveloped(StatusCode::NOT_FOUND, caller, Some(data), &[])
 }
 
-/// Says only why there is nothing.
+/// A 404 with only a warning.
 pub fn nothing_but(caller: &Caller, warning: String) -> Answer {
     enveloped::<()>(StatusCode::NOT_FOUND, caller, None, &[warning])
 }
 
-/// Answers a change of which there is nothing to say, unless the caller should know something.
+/// A 204, or a 200 if there are warnings.
 pub fn done(caller: &Caller, warnings: &[String]) -> Answer {
     if warnings.is_empty() {
         Answer::empty(StatusCode::NO_CONTENT)
@@ -122,12 +123,12 @@ pub fn done(caller: &Caller, warnings: &[String]) -> Answer {
     }
 }
 
-/// Answers that something was begun, or need not be.
+/// A 202 with a warning.
 pub fn accepted(caller: &Caller, warning: &str) -> Answer {
     enveloped::<()>(StatusCode::ACCEPTED, caller, None, &[warning.to_owned()])
 }
 
-/// Answers with content that stands beside `data` too: old clients look for it there.
+/// A 200 that repeats the fields of `data` at the top level, where old clients look for them.
 pub fn answer_on_top(caller: &Caller, data: &impl Serialize) -> Answer {
     #[derive(Serialize)]
     struct OnTop<'a, T: Serialize> {
@@ -140,7 +141,7 @@ pub fn answer_on_top(caller: &Caller, data: &impl Serialize) -> Answer {
     written(StatusCode::OK, &OnTop { envelope, data })
 }
 
-/// Answers with a token, to whoever asked for it.
+/// A 200 with a token in `auth`.
 pub(super) fn of_token(caller: &Caller, auth: &Auth<'_>, warnings: &[String]) -> Answer {
     let envelope = Envelope {
         auth: Some(auth),
@@ -149,7 +150,7 @@ pub(super) fn of_token(caller: &Caller, auth: &Auth<'_>, warnings: &[String]) ->
     written(StatusCode::OK, &envelope)
 }
 
-/// Answers with the token for an answer, in its place.
+/// A 200 with a wrapping token in place of the real response.
 pub(super) fn of_wrapped(caller: &Caller, wrap_info: &WrapInfo<'_>) -> Answer {
     let envelope = Envelope {
         wrap_info: Some(wrap_info),

@@ -1,7 +1,8 @@
-//! Each refusal's status and words. They are OpenBao's where clients look for them, and never repeat a value.
+//! The errors of Vault's API, with their status codes and messages.
 //!
-//! `Retry-After` never says more than a second: Vault's clients wait that long by themselves, and show the reason only
-//! once they have given up.
+//! Messages are OpenBao's where clients match them, and never quote a value. During an outage, `Retry-After`
+//! is at most one second: Vault's clients wait that long before they retry, and show the reason only after
+//! giving up.
 
 use axum::response::{IntoResponse, Response};
 use conclave_api::{Answer, admission::NotAdmitted, retry};
@@ -16,67 +17,67 @@ use std::{fmt::Display, time::Duration};
 
 const LOG_TARGET: &str = "conclave::api::vault::errors";
 
-/// Why a request is not answered as asked.
+/// The error with which a request fails.
 #[derive(Debug)]
 pub enum Refusal {
     /// No token was presented.
     TokenMissing,
     /// The presented token is unknown, revoked or expired.
     InvalidToken,
-    /// Not recognised, or over a limit.
+    /// The caller is not authenticated, or is over a limit.
     NotAdmitted(NotAdmitted),
-    /// The token that a request is about does not live.
+    /// The token that the request is about, not the caller's own, is invalid.
     BadToken,
-    /// No store lies at this path.
+    /// No mount that the token may use is at this path.
     NoMount(String),
     /// There is no such namespace.
     NoSuchNamespace,
     /// Nothing is mounted at this path.
     NoRoute(String),
-    /// What is mounted there knows no such path.
+    /// The mount has no such route.
     UnsupportedPath,
-    /// The body was not read.
+    /// The body could not be read.
     Body(BodyError),
     /// The body of a request that needs no token is too large.
     UnauthenticatedBodyTooLarge { limit_bytes: usize },
-    /// The body is no JSON object.
+    /// The body is not a JSON object.
     Json(ObjectError),
-    /// A patch that does not say what it is.
+    /// A `PATCH` has no `Content-Type`.
     Untyped,
-    /// A patch that says that it is something else.
+    /// A `PATCH` has the wrong `Content-Type`.
     NoPatch,
-    /// A field is wrong.
+    /// A field is invalid.
     Field { name: &'static str, reason: String },
-    /// There is nothing to write.
+    /// A write has no `data`.
     NoData,
-    /// There are no versions to change.
+    /// The request names no versions.
     NoVersions,
-    /// The path ends in a slash.
+    /// The path of a write ends in a slash.
     WriteToFolder,
-    /// No such method here.
+    /// The route does not support the HTTP method.
     UnsupportedOperation,
-    /// Nothing lies there.
+    /// A 404 without a message: nothing is stored at the path.
     Nothing,
-    /// It is not allowed, for this reason.
+    /// A 403 with this reason.
     Forbidden(String),
-    /// Somebody else who has to be asked does not answer as they should.
+    /// A 502: an external service, such as an identity provider, failed.
     Provider(String),
-    /// It was begun, or could not be for now, and not done in time.
+    /// A 503: the operation could not start, or did not finish in time.
     Unfinished(String),
-    /// There were too many requests like this one from the same source.
+    /// A rate limit quota is exceeded.
     OverQuota { path: String, retry_after: Duration },
-    /// The operation was refused.
+    /// The service layer returned an error.
     Operation(OperationError),
 }
 
 impl Refusal {
-    /// A field is wrong, for this reason.
+    /// A 400 that names the invalid field.
     pub fn field(name: &'static str, reason: impl Display) -> Self {
         let reason = reason.to_string();
         Self::Field { name, reason }
     }
 
-    /// Says to whoever has no token that lives what else gives one.
+    /// Adds a hint on how to get a new root token to an authentication failure.
     pub(super) fn where_tokens_are_lost(self) -> Self {
         match self {
             Self::TokenMissing | Self::InvalidToken | Self::NotAdmitted(NotAdmitted::Unidentified) => {
@@ -90,7 +91,7 @@ impl Refusal {
     }
 }
 
-/// What is asked for cannot be, for this reason: 400.
+/// A 400 with this reason.
 pub fn invalid(reason: impl Into<String>) -> Refusal {
     OperationError::Invalid(reason.into()).into()
 }
@@ -147,12 +148,12 @@ impl IntoResponse for Refusal {
     }
 }
 
-/// Refuses what never came to a route.
+/// Builds an error response in Vault's format. The middleware uses it for requests that never reach a route.
 pub fn refuse(status: StatusCode, message: &str) -> Answer {
     Answer::json(status, &json!({ "errors": [message] }))
 }
 
-/// A method that a route does not have.
+/// The handler for an HTTP method that a route does not support.
 pub async fn unsupported_operation() -> Refusal {
     Refusal::UnsupportedOperation
 }
@@ -232,7 +233,7 @@ fn answer(refusal: &Refusal) -> Answer {
     }
 }
 
-/// Clients take these words for "there is nothing".
+/// Clients take a 404 with an empty error list to mean "not found".
 fn nothing() -> Answer {
     Answer::json(StatusCode::NOT_FOUND, &json!({ "errors": [] }))
 }
@@ -346,7 +347,7 @@ mod tests {
                 "{body}"
             );
             assert!(!body.contains("the path"));
-            // `vault kv` would wait that long, twice, before it says anything.
+            // `vault kv` waits that long, twice, before it prints anything.
             let retry_after = answer.headers().get(hyper::header::RETRY_AFTER);
             assert!(retry_after.is_none_or(|seconds| seconds == "1"), "{refusal:?}");
             assert_eq!(retry_after.is_some(), matches!(status, 429 | 503), "{refusal:?}");

@@ -1,4 +1,4 @@
-//! Any address as a path.
+//! Fuzzes path cleaning, decoding and normalization with arbitrary URIs.
 
 use super::paths;
 use conclave_fuzz::explore;
@@ -23,7 +23,7 @@ fn addresses() {
             return;
         }
         if let Some(answer) = paths::elsewhere(&uri) {
-            // Whoever follows is not sent on.
+            // The target of a redirect is not redirected again.
             let headers = answer.headers();
             let Some(location) = headers.get(LOCATION) else {
                 return;
@@ -34,7 +34,7 @@ fn addresses() {
         } else if let Ok(path) = paths::decoded(uri.path()) {
             let again = format!("/{}", paths::encoded(&path));
             assert_eq!(paths::decoded(&again).ok().as_deref(), Some(&*path));
-            // However it is spelt, it is judged as one.
+            // Normalizing a path for authorization is idempotent.
             for operation in [Operation::Read, Operation::List] {
                 let judged = paths::judged(&Arc::from(&*path), operation);
                 assert_eq!(paths::judged(&judged, operation), judged);

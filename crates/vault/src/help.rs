@@ -1,4 +1,4 @@
-//! What each path is for: `?help=1`, for whoever may do anything there.
+//! Path help (`?help=1`), for callers who have any capability on the path.
 
 use super::{
     address::Way,
@@ -13,14 +13,14 @@ use hyper::StatusCode;
 use serde_json::json;
 use std::fmt::Write;
 
-/// All paths of the table, as they are told.
+/// The descriptions of all routes.
 pub(super) struct Help {
     paths: Vec<Described>,
 }
 
-/// A path, as it is told.
+/// The description of one route.
 pub(super) struct Described {
-    /// As the router has it: `/kv2/data/{*path}`.
+    /// The router's pattern, such as `/kv2/data/{*path}`.
     pub(super) route: &'static str,
     pub(super) about: &'static str,
     pub(super) fields: Vec<Field>,
@@ -41,7 +41,7 @@ impl Described {
         }
     }
 
-    /// Of what it is a path, and the path there: `kv2` and `data/{path}`.
+    /// Splits the route into the backend's prefix and the rest: `kv2` and `data/{path}`.
     pub(super) fn parts(&self) -> (&'static str, String) {
         let route = self.route.trim_start_matches('/');
         let (engine, path) = route.split_once('/').unwrap_or((route, ""));
@@ -58,7 +58,7 @@ impl Help {
         }
     }
 
-    /// What is told of the path that a request goes to. `route`: where that led; `None`: nowhere.
+    /// Returns the help for a request's path. `route` is the route that matched, if any.
     pub(super) fn answer(&self, route: Option<&str>, way: &Way) -> Result<Answer, Refusal> {
         let nowhere = || way.leads_nowhere();
         let mounted = way.mounted.as_ref().ok_or_else(nowhere)?;
@@ -66,7 +66,7 @@ impl Help {
             let paths = self.of_engine(way.backend.route_prefix);
             (mount(&way.path, &paths), paths)
         } else {
-            // With a slash at its end it is the same path.
+            // A trailing slash makes no difference.
             let route = route.map(|route| route.trim_end_matches('/'));
             let path = self.paths.iter().find(|path| Some(path.route) == route);
             let path = path.ok_or_else(nowhere)?;
@@ -77,14 +77,14 @@ impl Help {
         Ok(Answer::json(StatusCode::OK, &help))
     }
 
-    /// The paths at which an engine answers, by its name in the table.
+    /// The routes of the backend with this route prefix.
     pub(super) fn of_engine(&self, engine: &str) -> Vec<&Described> {
         let paths = self.paths.iter();
         paths.filter(|path| path.parts().0 == engine).collect()
     }
 }
 
-/// A mount, and what can be done there.
+/// The help text for a mount, which lists its routes.
 fn mount(path: &str, paths: &[&Described]) -> String {
     let mut text = format!("{path}\n\n## PATHS\n");
     for path in paths {
@@ -95,7 +95,7 @@ fn mount(path: &str, paths: &[&Described]) -> String {
     text
 }
 
-/// The mount's own path has no name there.
+/// Shows the mount's own, empty route as `/`.
 fn shown(route: &str) -> &str {
     if route.is_empty() { "/" } else { route }
 }

@@ -1,5 +1,7 @@
-//! Who calls: whoever holds the token that is presented, and nobody without one, unless it is to get one. A certificate
-//! counts for nothing here, and an address only there.
+//! Authenticates a request by its Vault token, then has it authorized.
+//!
+//! Client certificates do not authenticate callers here. On routes that need no token, such as logins, the
+//! caller is identified by IP address.
 
 use super::{
     address::Way,
@@ -27,13 +29,14 @@ use std::sync::Arc;
 use tokio::time::Instant;
 use zeroize::Zeroizing;
 
-/// Who may do what was asked: the holder of a known token, or where nobody needs one, whoever calls from an address.
+/// The authorized caller, in the request's extensions: a token's principal, or an IP address on a public
+/// route.
 #[derive(Clone)]
 pub(crate) struct Holder(pub(crate) Caller);
 
 const TOKEN: &str = "x-vault-token";
 
-/// Lets a request in whose token may do what it asks for: its handler gets a [`Call`](crate::call::Call).
+/// Authenticates and authorizes a request that needs a token. Its handler gets a [`Call`](crate::call::Call).
 pub(super) async fn let_in(edge: &Arc<Edge>, parts: &mut Parts, asked: Asked) -> Result<(), Refusal> {
     if let Some(key) = token(&parts.headers).filter(|token| api::keyed::is_one(token)) {
         let key = Zeroizing::new(key.to_vec());
@@ -60,7 +63,7 @@ pub(super) async fn let_in(edge: &Arc<Edge>, parts: &mut Parts, asked: Asked) ->
     Ok(())
 }
 
-/// Lets a request in for which nobody needs a token: its handler gets a [`PublicCall`](crate::call::PublicCall).
+/// Admits a request that needs no token. Its handler gets a [`PublicCall`](crate::call::PublicCall).
 pub(super) async fn let_anybody_in(edge: &Arc<Edge>, parts: &mut Parts, asked: Asked) -> Result<(), Refusal> {
     let way = Way::of(&parts.extensions).clone();
     let mut caller = admission::admit_anybody(edge, parts, Dialect::Vault, asked.action)?;
@@ -70,8 +73,8 @@ pub(super) async fn let_anybody_in(edge: &Arc<Edge>, parts: &mut Parts, asked: A
     Ok(())
 }
 
-/// Lets a request in by which somebody enters a share of the seal key, or looks how far others are. A token that came with it,
-/// as clients send theirs with everything, only says who that is.
+/// Admits a request that submits an unseal key or reads the progress. Clients send their token with every
+/// request; here it only identifies the caller in the audit log.
 pub(super) async fn let_share_holder_in(
     edge: &Arc<Edge>,
     parts: &mut Parts,
@@ -79,7 +82,7 @@ pub(super) async fn let_share_holder_in(
 ) -> Result<(), Refusal> {
     let way = Way::of(&parts.extensions).clone();
     let identified = match asked.operation {
-        // It leaves no record that could say it.
+        // Reading the progress is not audited, so the caller's identity is not needed.
         Operation::Read => None,
         _ => identify(edge, parts, &way, edge.deadline()).await.ok(),
     };
@@ -96,7 +99,7 @@ pub(super) async fn let_share_holder_in(
     Ok(())
 }
 
-/// What a token's holder asked, for the records. `held`: `None` for the root token of a development cluster.
+/// Describes the request for the audit log. `held` is `None` for the root token of a development cluster.
 fn asked_by(held: Option<&Held>, way: &Way, asked: Asked) -> Arc<AskedPath> {
     match held {
         Some(held) => way.asked(asked.operation, &held.token.content.policies, Some(held.token.id)),
@@ -112,8 +115,8 @@ enum Identified {
     Not(Unidentified, Refusal),
 }
 
-/// Whose token it is. Its policies are about its own namespace and those below. Where it is known and there is no lease, it is
-/// the root token of a development cluster.
+/// Looks up the request's token, whose policies apply in its own namespace and those below. An identity
+/// without a lease is the root token of a development cluster.
 async fn identify(edge: &Edge, parts: &Parts, way: &Way, deadline: Instant) -> Result<Identified, Refusal> {
     let presented = token(&parts.headers);
     let connection = &Arrival::of(&parts.extensions).connection;
@@ -141,7 +144,8 @@ async fn identify(edge: &Edge, parts: &Parts, way: &Way, deadline: Instant) -> R
         edge.guesses.count(from);
         return Ok(Identified::Not(Unidentified::TokenUnknown, Refusal::InvalidToken));
     }
-    // Elsewhere than where it is bound to a token is none; nor is one that may do everything, outside its namespace.
+    // A token is unusable outside its bound CIDRs. A root token is unusable outside its namespace and those
+    // below.
     let is_usable = |(at, token): &(usize, Lease<Token>)| {
         token.content.is_usable_from(from) && (*at < on_the_way.len() || !token.content.is_root())
     };
@@ -153,7 +157,7 @@ async fn identify(edge: &Edge, parts: &Parts, way: &Way, deadline: Instant) -> R
     let identity = Identity {
         principal: named(token.holder()),
         device: None,
-        // Its policies decide, on the path of each request.
+        // The token's policies authorize each request, so grants must not restrict it.
         grants: Arc::new(Grants::all()),
     };
     Ok(Identified::As(identity, Some(Held { token, namespace })))
@@ -164,7 +168,7 @@ fn named(name: String) -> Principal {
     principal.expect("what a token is called is short and plain")
 }
 
-/// Whether a token is the root one of a development cluster, which is no lease.
+/// Whether this is the root token of a development cluster, which has no lease.
 pub fn is_of_development(edge: &Edge, arrival: &Arrival, token: &str) -> bool {
     let token = Some(token.as_bytes());
     edge.identifier
@@ -172,7 +176,7 @@ pub fn is_of_development(edge: &Edge, arrival: &Arrival, token: &str) -> bool {
         .is_ok()
 }
 
-/// The token that is presented: in Vault's own header, or else as a bearer's.
+/// The presented token, from `X-Vault-Token` or otherwise from `Authorization: Bearer`.
 pub fn token(headers: &HeaderMap) -> Option<&[u8]> {
     let own = headers.get(TOKEN).map(|token| token.as_bytes());
     let own = own.filter(|token| !token.is_empty());

@@ -1,8 +1,7 @@
-//! Whether a token's holder may do what a request asks for: its policies decide, once a request, by path, operation and
-//! parameters.
+//! Authorizes a request against its token's policies, by path, operation and parameters.
 //!
-//! A yes may come from what this node happens to know: the commands that follow hold only while it is still so, and where it
-//! is not, the request is judged again ([`Judge`]). A no is said only after a read barrier.
+//! A request may be allowed from this node's possibly stale state. Its commands then carry preconditions, and
+//! if one fails, the request is authorized again ([`Judge`]). A request is denied only after a read barrier.
 
 use super::{
     address::Way,
@@ -42,31 +41,31 @@ use std::{
 };
 use tokio::time::Instant;
 
-/// What is asked, as its route knows it.
+/// The operation of a request, with its route's audit action and options.
 #[derive(Clone, Copy)]
 pub(super) struct Asked {
-    /// Writes are updates here, also where they make something.
+    /// A write is an `Update` here, even if it creates something.
     pub(super) operation: Operation,
     pub(super) action: Action,
     pub(super) terms: Terms,
 }
 
-/// A token that was presented, and in which namespace it was made: its policies are those of that one.
+/// A presented token and the namespace that issued it. Its policy names refer to that namespace.
 pub(super) struct Held {
     pub(super) token: Lease<Token>,
     pub(super) namespace: Namespace,
 }
 
-/// The token that came with a request, and what it may do.
+/// A request's token and its permissions.
 #[derive(Clone)]
 pub struct Bearer {
-    /// `None`: the root token of a development cluster, which is no lease.
+    /// `None` for the root token of a development cluster, which has no lease.
     pub token: Option<Lease<Token>>,
-    /// In which the token was made.
+    /// The namespace that issued the token.
     pub namespace: Namespace,
     /// Whether the request was allowed with `sudo`.
     pub(super) has_sudo: bool,
-    /// `None`: everything.
+    /// `None` if policies do not restrict the caller.
     acl: Option<Arc<Acl>>,
     asked: Option<Arc<Question>>,
 }
@@ -82,7 +81,8 @@ impl Bearer {
         }
     }
 
-    /// That of a key without policies, of whose holder grants say all. No route that asks more of it lets it in.
+    /// The bearer for an API key, which is restricted by grants and has no policies. Routes that need more
+    /// reject such keys.
     pub(super) fn of_key(namespace: Namespace) -> Self {
         Self {
             namespace,
@@ -91,7 +91,7 @@ impl Bearer {
         }
     }
 
-    /// The policies that it has.
+    /// The token's own policies.
     pub fn policies(&self) -> Vec<String> {
         match &self.token {
             Some(token) => token.content.policies.clone(),
@@ -99,24 +99,24 @@ impl Bearer {
         }
     }
 
-    /// Whether it may do anything at all in what is mounted there, in the request's namespace.
+    /// Whether the token has any capability within this mount of the request's namespace.
     pub fn reaches(&self, mount: &str) -> bool {
         let asked = self.asked.as_ref();
         asked.is_none_or(|asked| self.reaches_in(asked.namespace(), mount))
     }
 
-    /// The same in any namespace. An empty path stands for all that is mounted there.
+    /// Like [`Self::reaches`], for any namespace. An empty `mount` stands for all its mounts.
     pub fn reaches_in(&self, namespace: &NamespacePath, mount: &str) -> bool {
         let acl = self.acl.as_ref();
         acl.is_none_or(|acl| acl.reaches(namespace, mount))
     }
 
-    /// What its policies come to. `None`: everything.
+    /// The compiled policies. `None` if policies do not restrict the caller.
     pub fn rules(&self) -> Option<&Acl> {
         self.acl.as_deref()
     }
 
-    /// Leaves of a list what it may be shown.
+    /// Removes the keys that the token's policies hide from a list response.
     pub fn retain_shown(&self, keys: &mut Vec<String>) {
         let (Some(acl), Some(asked)) = (&self.acl, &self.asked) else {
             return;
@@ -131,8 +131,8 @@ impl Bearer {
     }
 }
 
-/// Judges a request, and spends one of its token's uses where these are counted. `held`: `None` for whoever may do what it
-/// asks for without one.
+/// Authorizes a request, and spends one use of a limited-use token. `held` is `None` if the caller needs no
+/// policy.
 pub(super) async fn judge(
     edge: &Arc<Edge>,
     caller: &mut Caller,
@@ -176,7 +176,7 @@ pub(super) async fn judge(
             ..Bearer::of_development()
         });
     };
-    // What clients ask before they begin spends none.
+    // The preflight requests of clients spend no use.
     if token.uses_left.is_some() && !asked.terms.is_for_all {
         caller.basis = std::mem::take(&mut caller.basis).spending(token.id);
         if asked.terms.leaves_no_record {
@@ -193,16 +193,16 @@ pub(super) async fn judge(
     })
 }
 
-/// What a request asks for.
+/// Everything about a request that policies can depend on.
 struct Question {
     asked: Asked,
     way: Arc<Way>,
-    /// As policies see it.
+    /// The normalized path that policies match.
     path: Arc<str>,
     parameters: RequestParameters,
-    /// For how long its answer is to be wrapped.
+    /// The requested wrapping TTL.
     wrap_for: Option<Duration>,
-    /// The secret that it is about.
+    /// The secret that the path names, for the audit entry of a denial.
     secret: Option<FullName>,
 }
 
@@ -290,14 +290,14 @@ impl Question {
     }
 }
 
-/// The secret that lies where a request goes.
+/// The secret that a resolved path names, if any.
 fn secret_at(way: &Way) -> Option<FullName> {
     let mounted = way.mounted.as_ref()?;
     let name = (way.backend.secret_name)(way.rest()?)?;
     Some(mounted.store().secret(SecretName::new(name).ok()?))
 }
 
-/// Whether the secret is there that a request's path names.
+/// Whether the secret that a request's path names exists.
 pub(super) fn is_secret_there<'a>(
     edge: &'a Edge,
     way: &'a Way,
@@ -306,37 +306,37 @@ pub(super) fn is_secret_there<'a>(
     Box::pin(async move {
         match secret_at(way) {
             Some(secret) => edge.operations.is_there(&secret, deadline).await,
-            // What cannot be named is refused in words.
+            // The handler rejects an invalid name with a better message.
             None => Ok(true),
         }
     })
 }
 
-/// The judge of one request.
+/// Authorizes one request, and authorizes it again when a precondition fails.
 struct PolicyJudge {
     edge: Arc<Edge>,
     question: Arc<Question>,
-    /// `None`: it may do what it asks for, as long as that still leads there.
+    /// `None` if the request is allowed as long as its path resolves to the same mount.
     held: Option<Held>,
-    /// The request has spent a use of its token: that may have been the last one, and the request goes on.
+    /// The request has spent a use of its token. It continues even if that was the last one.
     is_use_spent: AtomicBool,
-    /// On what its token hangs, as long as that lives, where uses are counted.
+    /// The parent of a limited-use token, while that parent is valid.
     lives_by: Mutex<Option<LeaseId>>,
-    /// What the request was allowed: less would be another request.
+    /// The first decision. A later one must be equal, because the handler has acted on it.
     permission: OnceLock<Permission>,
 }
 
-/// What is allowed beside the operation itself.
+/// The details of an allowed request.
 #[derive(Clone, Copy, PartialEq, Eq)]
 struct Permission {
     has_sudo: bool,
-    /// How much is listed at once, in place of what was asked.
+    /// The page size that a policy imposes on a list, in place of the requested one.
     limit: Option<u64>,
 }
 
 struct Decision {
     permission: Option<Permission>,
-    /// As it was found for this.
+    /// The token as of this decision.
     token: Option<Lease<Token>>,
     /// The token turned out to be revoked or expired.
     is_token_invalid: bool,
@@ -345,7 +345,7 @@ struct Decision {
 }
 
 impl PolicyJudge {
-    /// Decides by what this node has applied. `leads_there`: by what the path leads where it does.
+    /// Decides from this node's applied state. `leads_there` are the preconditions of path resolution.
     async fn decide(
         &self,
         leads_there: Vec<Precondition>,
@@ -375,7 +375,7 @@ impl PolicyJudge {
         Ok(decision)
     }
 
-    /// Decides by all that was committed before this.
+    /// Decides after a read barrier.
     async fn decide_now(&self, by: By, deadline: Instant) -> Result<Decision, OperationError> {
         let (edge, way) = (&self.edge, &self.question.way);
         let found = match &self.held {
@@ -401,7 +401,8 @@ impl PolicyJudge {
         Ok(decision)
     }
 
-    /// What has to live on: the token, or once its use was spent, what it hangs on.
+    /// Preconditions on the leases that must stay valid: the token until its use is spent, and the parent of
+    /// a limited-use token.
     fn living(&self) -> io::Result<Vec<Precondition>> {
         let Some(Held { token, .. }) = &self.held else {
             return Ok(Vec::new());
@@ -409,7 +410,7 @@ impl PolicyJudge {
         let is_own_left = !self.is_use_spent.load(Ordering::Acquire);
         let mut lives_by = self.lives_by.lock().unwrap_or_else(PoisonError::into_inner);
         if is_own_left {
-            // Where that has ended and the token has not, it hangs on nothing any more.
+            // A valid token whose parent has ended was orphaned.
             let above = token.parent.filter(|_| token.uses_left.is_some());
             *lives_by = match above {
                 Some(above) => {
@@ -451,7 +452,7 @@ impl PolicyJudge {
         let permission = allowed(operation);
         if let (Some(is_there), Operation::Update) = (terms.is_there, operation) {
             let to_make = allowed(Operation::Create);
-            // Mostly both are allowed, or neither: then nobody has to look.
+            // Usually `create` and `update` are both allowed or both denied, which saves the existence check.
             if to_make != permission && !is_there(&self.edge, &self.question.way, deadline).await? {
                 return Ok(to_make);
             }
@@ -459,7 +460,7 @@ impl PolicyJudge {
         Ok(permission)
     }
 
-    /// At the path or below it: then it is told what it is for.
+    /// Whether the token has any capability at or below the path, which is enough for help.
     fn may_do_anything(&self, acl: &Acl) -> bool {
         let (namespace, path) = (
             self.question.namespace(),

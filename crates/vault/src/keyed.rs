@@ -1,5 +1,7 @@
-//! Whoever presents a key of Tailscale's API that has the scope `secrets`. It has no policies: grants decide, on the secrets of
-//! key/value stores. Nothing else here answers such a caller, for nothing else asks grants.
+//! Admits callers that present a Tailscale API key with the scope `secrets`.
+//!
+//! Such a key has no policies; grants authorize it. Only KV mounts check grants, so all other paths reject
+//! it.
 
 use super::{
     address::Way,
@@ -19,10 +21,10 @@ use conclave_vault_policy::Operation;
 use hyper::http::request::Parts;
 use std::sync::Arc;
 
-/// What clients ask before they read a secret: what is mounted there.
+/// The preflight request by which clients find a secret's mount.
 const MOUNT_OF_PATH: &str = "sys/internal/ui/mounts/";
 
-/// Lets a request in whose key lives, if keys may ask that at all.
+/// Admits a request if its key is valid and its path accepts keys.
 pub(super) async fn let_in(
     edge: &Arc<Edge>,
     parts: &mut Parts,
@@ -48,12 +50,12 @@ pub(super) async fn let_in(
             .deny(&caller, asked.action, subject, edge.deadline());
         return Err(match denied.await {
             OperationError::Denied => Refusal::Forbidden(reason.to_owned()),
-            // It could not be recorded.
+            // The denial could not be audited.
             error => error.into(),
         });
     }
     let caller = MountUnchanged::require(&edge.mounts, way.clone(), way.by.clone(), caller);
-    // What is answered without a command does not find out whether the key lives.
+    // A request without a command has no precondition that would notice a revoked key.
     if asked.terms.leaves_no_record {
         let judging = caller.basis.judge_again(By::Namespaces, edge.deadline()).await;
         if !judging.map_err(OperationError::from)? {

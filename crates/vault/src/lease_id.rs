@@ -1,11 +1,11 @@
-//! Lease IDs, and where a request below `sys/` has one.
+//! Parses lease IDs, and the `sys/` paths that contain them.
 
 use conclave_cluster::model::LeaseId;
 
-/// The field that names one.
+/// The request field for a lease ID.
 pub const ID: &str = "lease_id";
 
-/// The path and the lease that an id names.
+/// Splits a lease ID into its path and its lease.
 pub fn parsed(id: &str) -> Option<(&str, LeaseId)> {
     let (path, name) = id.rsplit_once('/')?;
     let digits = name.strip_prefix('h')?.split('.').next()?;
@@ -14,13 +14,13 @@ pub fn parsed(id: &str) -> Option<(&str, LeaseId)> {
     Some((path, LeaseId(number.to_be_bytes())))
 }
 
-/// The id of the namespace in which a lease lies, where its own id says so.
+/// The namespace ID in a lease ID's suffix, if it has one.
 pub(crate) fn namespace_in_id(id: &str) -> Option<&str> {
     parsed(id)?;
     Some(id.rsplit_once('/')?.1.split_once('.')?.1).filter(|id| !id.is_empty())
 }
 
-/// What is to be done by a path below `sys/`, and to what, if it says so.
+/// Splits a path below `sys/` into the lease operation and its argument, if any.
 pub fn asked(path: &str) -> (&str, Option<&str>) {
     let path = path.strip_prefix("leases/").unwrap_or(path);
     match path.split_once('/') {

@@ -1,4 +1,4 @@
-//! Lists of names.
+//! Builds `LIST` responses, with pagination by `after` and `limit`.
 
 use super::{call::Call, envelope, errors::Refusal, query};
 use conclave_api::Answer;
@@ -6,14 +6,13 @@ use conclave_service::leases::Kept;
 use conclave_types::name::NamespacePath;
 use serde::Serialize;
 
-/// The most names in one answer.
+/// The maximum number of names in one response.
 pub const LISTED_MAX: usize = 100_000;
 
-/// Answers with these names: in order, after one of them and so many where that is asked, and without those that the token is
-/// not to be shown.
+/// Responds with a sorted page of these names, without those that the token may not see.
 ///
 /// # Errors
-/// Nothing: there is none.
+/// `Nothing` if no name is left.
 pub fn answer(call: &Call, mut keys: Vec<String>) -> Result<Answer, Refusal> {
     let after = query::parameter(call.query(), "after").unwrap_or_default();
     keys.retain(|key| *key > after);
@@ -22,13 +21,13 @@ pub fn answer(call: &Call, mut keys: Vec<String>) -> Result<Answer, Refusal> {
     answer_as_they_are(call, keys)
 }
 
-/// Refuses a list with too many names.
+/// The error for a list that is too long to return without pagination.
 pub fn too_many() -> Refusal {
     let reason = format!("there are more than {LISTED_MAX}: ask for so many, and after which one (`after`)");
     Refusal::field("limit", reason)
 }
 
-/// Answers with the handles of all leases of a kind, in an order that says nothing, or so many after one of them.
+/// Responds with a page of the accessors of all leases of one kind, in an arbitrary but stable order.
 pub async fn handles<T: Kept>(call: &Call, namespace: &NamespacePath) -> Result<Answer, Refusal> {
     let after = query::parameter(call.query(), "after").filter(|after| !after.is_empty());
     let (wanted, leases) = (limit(call)?, &call.edge.leases);
@@ -55,7 +54,7 @@ pub(super) fn answer_as_they_are(call: &Call, mut keys: Vec<String>) -> Result<A
     Ok(envelope::answer(&call.caller, &Keys { keys }))
 }
 
-/// How many are asked for. `None`: all.
+/// The requested page size. `None` means all.
 pub fn limit(call: &Call) -> Result<Option<usize>, Refusal> {
     let limit = query::number_in(call.query(), "limit")?.unwrap_or(0);
     Ok(usize::try_from(limit).ok().filter(|limit| *limit > 0))

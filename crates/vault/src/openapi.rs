@@ -1,4 +1,4 @@
-//! `sys/internal/specs/openapi`: what can be done at each mount that the caller reaches, for programs.
+//! `sys/internal/specs/openapi`: an OpenAPI document of all mounts that the caller has access to.
 
 use crate::{
     call::Call,
@@ -17,7 +17,7 @@ use hyper::StatusCode;
 use serde_json::{Map, Value, json};
 use std::sync::Arc;
 
-/// Where it is. It is told there of all others.
+/// The router gives this route the descriptions of all others.
 pub(super) const ROUTE: &str = "/sys/internal/specs/openapi";
 
 const FIELDS: [Field; 2] = [
@@ -62,13 +62,13 @@ async fn read(call: Call, Extension(help): Extension<Arc<Help>>) -> Result<Answe
     Ok(Answer::json(StatusCode::OK, &document(paths)))
 }
 
-/// What a mount's path is called where it stands for any.
+/// The name of the parameter that replaces a mount's path with `generic_mount_paths`.
 fn parameter(mount: &str) -> Option<String> {
     let name = mount.trim_end_matches('/').rsplit('/').next()?;
     Some(format!("{}_mount_path", name.replace('-', "_")))
 }
 
-/// A whole document.
+/// Builds a document from its path items.
 pub(super) fn document(paths: Map<String, Value>) -> Value {
     json!({
         "openapi": "3.0.2",
@@ -82,7 +82,7 @@ pub(super) fn document(paths: Map<String, Value>) -> Value {
     })
 }
 
-/// These paths at a mount. `parameter`: what stands in the place of the mount's path.
+/// Builds the path items for a mount. `parameter`, if given, replaces the mount's path.
 pub(super) fn paths(described: &[&Described], mount: &str, parameter: Option<&str>) -> Map<String, Value> {
     let mount = match parameter {
         Some(parameter) => mounted_at(mount, parameter),
@@ -98,7 +98,7 @@ pub(super) fn paths(described: &[&Described], mount: &str, parameter: Option<&st
     paths.collect()
 }
 
-/// Login methods stay below `auth/`.
+/// Auth methods stay below `auth/`.
 fn mounted_at(mount: &str, parameter: &str) -> String {
     let auth = if mount.starts_with("auth/") { "auth/" } else { "" };
     format!("{auth}{{{parameter}}}/")
@@ -123,7 +123,7 @@ fn described_path(path: &Described, route: &str, mount: Option<&str>) -> Value {
     let can = |operation| path.operations.contains(&operation);
     let lists = [(Operation::List, "list"), (Operation::Scan, "scan")];
     let lists = lists.into_iter().filter(|(operation, _)| can(*operation));
-    // A list is a `GET` that says so.
+    // OpenAPI has no `LIST` method, so a list is a `GET` with a parameter.
     let lists: Vec<Value> = lists
         .map(|(_, name)| {
             json!({

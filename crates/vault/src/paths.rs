@@ -1,5 +1,7 @@
-//! Paths as Vault has them: parts between single slashes, none of them `.` or `..`. Others are sent to the path that they
-//! stand for, as Go's servers do it. An encoded slash is a slash.
+//! Cleans, decodes and normalizes request paths.
+//!
+//! A clean path has no empty, `.` or `..` segments. Other paths are redirected to their clean form, as Go's
+//! HTTP server does. An encoded slash counts as a slash.
 
 use super::{
     errors::{self, Refusal},
@@ -16,32 +18,32 @@ use hyper::{
 use percent_encoding::{AsciiSet, CONTROLS, PercentEncode, percent_decode_str, utf8_percent_encode};
 use std::{borrow::Cow, sync::Arc};
 
-/// Where the clean form of an address is, if it has another: whoever asks is sent there. The method and the body stay as they
-/// are.
+/// Returns a redirect to the clean form of a URI, if that differs. The redirect preserves the method and
+/// body.
 pub(super) fn elsewhere(uri: &Uri) -> Option<Answer> {
     let path = cleaned(uri.path())?;
     let query = uri.query().map_or_else(String::new, |query| format!("?{query}"));
     let location = format!("/v1{}{query}", encoded(&path));
-    // What is in the query came as it is, and need not be ASCII.
+    // The query is copied verbatim, and may not be ASCII.
     Some(match HeaderValue::from_bytes(location.as_bytes()) {
         Ok(location) => Answer::empty(StatusCode::TEMPORARY_REDIRECT).with_header(LOCATION, location),
         Err(_) => errors::refuse(StatusCode::BAD_REQUEST, "path: it has empty or relative parts"),
     })
 }
 
-/// A path as an address has it.
+/// Percent-encodes a path.
 pub(super) fn encoded(path: &str) -> PercentEncode<'_> {
     utf8_percent_encode(path, ENCODED)
 }
 
-/// An address' path in clear, without the slash before it.
+/// Percent-decodes a path and removes its leading slash.
 pub(super) fn decoded(encoded: &str) -> Result<Cow<'_, str>, Refusal> {
     let path = encoded.strip_prefix('/').unwrap_or(encoded);
     let path = percent_decode_str(path).decode_utf8();
     path.map_err(|_| Refusal::field("path", "it is not UTF-8"))
 }
 
-/// What has a meaning of its own in an address, or none at all.
+/// The characters that are special or invalid in a URI's path.
 const ENCODED: &AsciiSet = &CONTROLS
     .add(b' ')
     .add(b'"')
@@ -54,12 +56,12 @@ const ENCODED: &AsciiSet = &CONTROLS
     .add(b'{')
     .add(b'}');
 
-/// The clean form of a path that has another.
+/// Returns the clean form of a path, or `None` if it is already clean.
 fn cleaned(encoded: &str) -> Option<String> {
     if !encoded.contains('%') && is_clean(encoded) {
         return None;
     }
-    // What is no text is refused later, in words.
+    // Invalid UTF-8 is rejected later, with a message.
     let path = percent_decode_str(encoded).decode_utf8().ok()?;
     if is_clean(&path) {
         return None;
@@ -93,14 +95,14 @@ fn is_clean(path: &str) -> bool {
     true
 }
 
-/// Whether a path can have such a part.
+/// Whether a clean path can have this segment.
 pub fn is_name(part: &str) -> bool {
     !matches!(part, "" | "." | "..")
 }
 
-/// A path within a namespace as policies name it. What is listed ends in a slash.
+/// Normalizes a path within a namespace for policy matching. The path of a list ends in a slash.
 pub(super) fn judged(path: &Arc<str>, operation: Operation) -> Arc<str> {
-    // A policy's name has several spellings: none leads round a rule for it.
+    // A policy name has several spellings, and none may bypass a rule for it.
     for policies in ["sys/policies/acl/", "sys/policy/"] {
         if let Some(name) = path.strip_prefix(policies) {
             return listed(
@@ -120,11 +122,11 @@ fn listed(path: &Arc<str>, operation: Operation) -> Arc<str> {
     }
 }
 
-/// The rest of a route's path.
+/// Extracts the path parameter of a route.
 pub struct Rest(String);
 
 impl Rest {
-    /// The path, as it was asked for.
+    /// The parameter, percent-decoded.
     pub fn as_str(&self) -> &str {
         &self.0
     }

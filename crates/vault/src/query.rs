@@ -1,4 +1,4 @@
-//! What the query of an address says.
+//! Parses and rewrites query strings.
 
 use super::{
     errors::Refusal,
@@ -8,24 +8,22 @@ use conclave_cluster::model::Version;
 use conclave_vault_policy::Operation;
 use hyper::Uri;
 
-/// Which version is meant.
+/// The version that a request selects.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Numbered {
-    /// The current one.
     Current,
-    /// This one.
     Version(Version),
-    /// One that there never is.
+    /// A number too large for any version to have.
     Never,
 }
 
-/// A parameter of a query. Of several, the first counts.
+/// The first value of a query parameter.
 pub fn parameter(query: Option<&str>, name: &str) -> Option<String> {
     let mut pairs = form_urlencoded::parse(query?.as_bytes());
     pairs.find_map(|(key, value)| (key == name).then(|| value.into_owned()))
 }
 
-/// A whole number in a query.
+/// Parses an integer parameter. An empty one is 0.
 pub fn number_in(query: Option<&str>, name: &'static str) -> Result<Option<i64>, Refusal> {
     let Some(text) = parameter(query, name) else {
         return Ok(None);
@@ -38,7 +36,7 @@ pub fn number_in(query: Option<&str>, name: &'static str) -> Result<Option<i64>,
         .map_err(|_| Refusal::field(name, "it must be a whole number"))
 }
 
-/// What a `GET` asks for.
+/// The operation of a `GET`: read, list, scan or help.
 pub(super) fn asked(query: Option<&str>) -> Result<Operation, Refusal> {
     let Some(query) = query else {
         return Ok(Operation::Read);
@@ -54,13 +52,13 @@ pub(super) fn asked(query: Option<&str>) -> Result<Operation, Refusal> {
     }
 }
 
-/// Whether a query says yes to this.
+/// Parses a boolean parameter. A missing one is false.
 pub fn flag_in(query: Option<&str>, name: &'static str) -> Result<bool, Refusal> {
     let text = parameter(query, name).unwrap_or_default();
     flag(&text).ok_or_else(|| Refusal::field(name, "it must be true or false"))
 }
 
-/// Which version a query asks for: 0 and less stand for the current one.
+/// Parses the `version` parameter. 0 and negative numbers select the current version.
 pub fn version_in(query: Option<&str>) -> Result<Numbered, Refusal> {
     let number = number_in(query, "version")?.unwrap_or(0);
     Ok(match version(number) {
@@ -70,7 +68,7 @@ pub fn version_in(query: Option<&str>) -> Result<Numbered, Refusal> {
     })
 }
 
-/// A query without what makes it one for a list.
+/// Removes the `list` and `scan` parameters.
 pub(super) fn without_listing(query: &str) -> String {
     let pairs = form_urlencoded::parse(query.as_bytes());
     let pairs = pairs.filter(|(name, _)| !matches!(name.as_ref(), "list" | "scan"));
@@ -79,7 +77,7 @@ pub(super) fn without_listing(query: &str) -> String {
         .finish()
 }
 
-/// The same address with another `limit`.
+/// Replaces the `limit` parameter.
 pub(super) fn with_limit(uri: &Uri, limit: u64) -> Result<Uri, Refusal> {
     let pairs = form_urlencoded::parse(uri.query().unwrap_or_default().as_bytes());
     let pairs = pairs.filter(|(name, _)| name != "limit");

@@ -1,5 +1,6 @@
-//! The table by which paths are routed, authorised, recorded and explained: what can be done at each, and as what the audit
-//! knows it.
+//! The route table, and the pipeline that authenticates, authorizes, validates and handles each request.
+//!
+//! Each route declares its handlers, their audit actions, its fields and its help text.
 
 pub use super::fields::{Field, Kind, field};
 
@@ -30,11 +31,11 @@ use hyper::{HeaderMap, Method, header::CONTENT_TYPE, http::request::Parts};
 use std::sync::Arc;
 use tokio::time::Instant;
 
-/// One path.
+/// The definition of a route: what can be done at one path.
 pub struct At {
-    /// What it is for, in a sentence.
+    /// The help text, in one sentence.
     pub(super) about: &'static str,
-    /// What bodies say there.
+    /// The request fields.
     pub(super) fields: Vec<Field>,
     read: Option<Deed>,
     list: Option<Deed>,
@@ -43,35 +44,36 @@ pub struct At {
     patch: Option<Deed>,
     delete: Option<Deed>,
     terms: Terms,
-    /// It concerns the whole cluster: whoever may do everything in a namespace may not do it.
+    /// The route affects the whole cluster, so a namespace's administrator must not reach it.
     is_only_in_root: bool,
     /// The body is the caller's own JSON, which may have any number of values.
     has_data_body: bool,
-    /// Nothing can be done there: whoever comes is told what the path should have been.
+    /// The route has no operations. It exists only to return an error, such as a hint at the correct path.
     pub(super) leads_nowhere: bool,
 }
 
-/// What holds for a path beside its policies.
+/// How requests to a route are authenticated, authorized and parsed.
 #[derive(Clone, Copy)]
 pub struct Terms {
     pub callers: Callers,
-    /// It wants `sudo`.
+    /// Every operation requires `sudo`.
     pub wants_sudo: bool,
-    /// Only a list there does.
+    /// Only listing requires `sudo`.
     pub listing_wants_sudo: bool,
-    /// Whoever holds a token may ask, and is shown what concerns it.
+    /// Any token is allowed, and the handler filters the response by its policies.
     pub is_for_all: bool,
-    /// Tells whether there is what a write changes. Where there is not, it is judged as making it.
+    /// The existence check. A write to something that does not exist needs `create` instead of `update`.
     pub is_there: Option<IsThere>,
-    /// It is answered without a command, which else finds out whether the holder still has its rights.
+    /// The handler proposes no command whose preconditions would catch stale permissions, so authorization
+    /// uses a read barrier.
     pub leaves_no_record: bool,
-    /// What is written there is a file: it has no fields that policies could look at.
+    /// The body is a file, without fields that policies could restrict.
     pub takes_a_file: bool,
     /// Field names are case-insensitive. Vault decodes these bodies into Go structs, and its CLI relies on that.
     pub ignores_field_case: bool,
 }
 
-/// Looks, by all that was committed before, whether there is what a request's path names.
+/// Checks whether the object at a request's path exists, after a read barrier.
 pub type IsThere = for<'a> fn(&'a Edge, &'a Way, Instant) -> BoxFuture<'a, Result<bool, OperationError>>;
 
 /// A check that runs once a caller without a token has been admitted, when the body may be read. Middleware puts an
@@ -80,17 +82,18 @@ pub trait LoginCheck: Send + Sync {
     fn check<'a>(&'a self, parts: &'a mut Parts) -> BoxFuture<'a, Result<(), Refusal>>;
 }
 
-/// Who may ask at all.
+/// Which callers a route admits.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Callers {
-    /// Whoever holds a token.
+    /// Only callers with a token.
     Holders,
-    /// Anybody: a token that is presented does not count. The caller is whoever calls from that address.
+    /// Anyone. A token is ignored, and the caller is identified by IP address.
     Anybody,
-    /// Both: whoever presents no token, or only one that stands for an answer, is let in as anybody is.
+    /// A caller with a token is authenticated by it. One with no token, or with a wrapping token, is admitted
+    /// anonymously.
     WithOrWithoutToken,
-    /// Whoever has a share of the seal key needs no token for these operations: one that is presented all the same need not
-    /// allow them, nor live. The others want one that does.
+    /// The listed operations are for holders of unseal keys and need no valid token. The others need a token
+    /// that allows them.
     ShareHolders(&'static [Operation]),
 }
 
@@ -117,7 +120,7 @@ impl Terms {
         is_there: Some(judge::is_secret_there),
         ..Self::ORDINARY
     };
-    /// Those of a path whose writes make things and change them.
+    /// The options for a route whose writes can create or update.
     pub const fn making(is_there: IsThere) -> Self {
         Self {
             is_there: Some(is_there),
@@ -149,14 +152,14 @@ impl Terms {
         ..Self::ORDINARY
     };
 
-    /// Whether this wants `sudo` there.
+    /// Whether an operation on this route requires `sudo`.
     pub(super) fn want_sudo_to(&self, operation: Operation) -> bool {
         let is_list = matches!(operation, Operation::List | Operation::Scan);
         self.wants_sudo || (self.listing_wants_sudo && is_list)
     }
 }
 
-/// The router of all backends' paths, and of what leads to none.
+/// Builds the router for the routes of all backends, with a fallback for unknown paths.
 pub fn table(backends: Backends, edge: Arc<Edge>) -> Router {
     let paths = backends.routes();
     let help = Arc::new(Help::of(&paths));
@@ -183,9 +186,9 @@ pub fn table(backends: Backends, edge: Arc<Edge>) -> Router {
     router.fallback(routed(None, nowhere)).with_state(edge)
 }
 
-/// A path, as the router has it.
+/// A route as it is installed in the router.
 struct Route {
-    /// `None`: no path of the table.
+    /// The path pattern. `None` for the fallback.
     route: Option<&'static str>,
     at: At,
     /// The body fields of `at`, shared with each request.
@@ -193,7 +196,7 @@ struct Route {
     help: Arc<Help>,
 }
 
-/// What is done at a path by one operation.
+/// The handler for one operation of a route, with its audit action.
 #[derive(Clone)]
 struct Deed {
     action: Action,
@@ -216,7 +219,7 @@ impl Deed {
     }
 }
 
-/// Names the setters by what they set.
+/// Defines the builder methods that set each operation's handler.
 macro_rules! deeds {
     ($($(#[$documentation:meta])* $name:ident;)*) => {$(
         $(#[$documentation])*
@@ -238,7 +241,7 @@ impl At {
         list;
         /// `SCAN`, and `GET` with `scan=true`.
         scan;
-        /// `POST` and `PUT`, which are one.
+        /// `POST` and `PUT`, which are equivalent.
         write;
         /// `PATCH`.
         patch;
@@ -246,7 +249,7 @@ impl At {
         delete;
     }
 
-    /// A path at which nothing can be done yet. `about`: what it is for, in a sentence.
+    /// A route without handlers. `about` is its help text, in one sentence.
     pub fn new(about: &'static str) -> Self {
         Self {
             about,
@@ -264,7 +267,7 @@ impl At {
         }
     }
 
-    /// A path at which nothing can be done: whatever is asked has this answer.
+    /// A route that only returns an error: `handler` responds to every operation.
     pub fn anything<H, T>(about: &'static str, action: Action, handler: H) -> Self
     where
         H: Handler<T, Arc<Edge>>,
@@ -283,18 +286,18 @@ impl At {
         }
     }
 
-    /// The same path, whose bodies say this.
+    /// Declares the request fields.
     pub fn fields(self, fields: &[Field]) -> Self {
         let fields = fields.to_vec();
         Self { fields, ..self }
     }
 
-    /// The same path on these terms.
+    /// Sets the route's options.
     pub fn on(self, terms: Terms) -> Self {
         Self { terms, ..self }
     }
 
-    /// The same path, for what concerns the whole cluster.
+    /// Restricts the route to the root namespace.
     pub fn only_in_root(self) -> Self {
         Self {
             is_only_in_root: true,
@@ -302,7 +305,7 @@ impl At {
         }
     }
 
-    /// The same path, for a body that is the caller's own JSON. Only its size is limited, not its number of values.
+    /// Marks the body as the caller's own JSON. Only its size is limited, not its number of values.
     pub fn with_data_body(self) -> Self {
         Self {
             has_data_body: true,
@@ -310,7 +313,7 @@ impl At {
         }
     }
 
-    /// What can be done there.
+    /// The operations that have a handler.
     pub(super) fn operations(&self) -> impl Iterator<Item = Operation> {
         const ALL: [Operation; 6] = [
             Operation::Read,
@@ -324,12 +327,11 @@ impl At {
             .filter(|operation| self.deed(*operation).is_some())
     }
 
-    /// Whether nobody needs a token there.
+    /// Whether the route admits callers without a token.
     pub(super) fn is_for_anybody(&self) -> bool {
         self.terms.callers != Callers::Holders
     }
 
-    /// Whether it wants `sudo`.
     pub(super) fn wants_sudo(&self) -> bool {
         self.terms.wants_sudo
     }
@@ -398,7 +400,8 @@ impl Route {
             let way = Way::of(&parts.extensions);
             return Ok(self.help.answer(self.route, way)?.into_response());
         }
-        // Who has no rights to the path is not told what can be done there.
+        // This comes after authorization, so that a denied caller does not learn which methods the path
+        // supports.
         let deed = deed.ok_or(Refusal::UnsupportedOperation)?;
         Fields::check_query(parts.uri.query(), &at.fields)?;
         if is_write && at.fields.iter().any(|field| field.location == Location::Body) {
@@ -434,10 +437,10 @@ impl Route {
     }
 }
 
-/// What a request asks to be done.
+/// The Vault operation for a request's method and query.
 pub fn operation(parts: &Parts) -> Result<Operation, Refusal> {
     match parts.method {
-        // `HEAD` is no reading: it would be recorded that a value left.
+        // `HEAD` is not supported: it would be audited as a secret read although no value is returned.
         Method::GET => query::asked(parts.uri.query()),
         Method::POST | Method::PUT => Ok(Operation::Update),
         Method::PATCH => Ok(Operation::Patch),
@@ -446,7 +449,7 @@ pub fn operation(parts: &Parts) -> Result<Operation, Refusal> {
     }
 }
 
-/// A patch has to say that it is one. What else bodies say of themselves does not count.
+/// Requires the merge patch `Content-Type` for a `PATCH`.
 fn check_patch(headers: &HeaderMap) -> Result<(), Refusal> {
     let said = headers.get(CONTENT_TYPE).ok_or(Refusal::Untyped)?.to_str().ok();
     let media_type = said.and_then(|said| said.split(';').next()).unwrap_or_default();
@@ -460,7 +463,7 @@ fn check_patch(headers: &HeaderMap) -> Result<(), Refusal> {
     }
 }
 
-/// A path, as the router calls it.
+/// The axum handler for a route.
 #[derive(Clone)]
 struct Routed(Arc<Route>);
 

@@ -1,16 +1,16 @@
-//! Times and durations, read and written as Go does it, for Go's clients read them back.
+//! Formats and parses times and durations as Go does, because Go clients read them back.
 
 pub use conclave_vault_policy::field_types::duration;
 
 use conclave_api::state_time::timestamp;
 use std::{fmt::Write, time::Duration};
 
-/// A state time in milliseconds, as RFC 3339 has it, without zeros at the end of the second.
+/// Formats a Unix time in milliseconds as RFC 3339, without trailing zeros in the fraction.
 pub fn time(time_ms: u64) -> String {
     timestamp(time_ms).to_string()
 }
 
-/// The same, or nothing where there is none.
+/// Like [`time`], with an empty string for `None`.
 pub fn time_or_nothing(time_ms: Option<u64>) -> String {
     time_ms.map(time).unwrap_or_default()
 }

@@ -1,4 +1,4 @@
-//! Fields that say how long something is to be.
+//! Parses duration fields.
 
 use super::Fields;
 use crate::{errors::Refusal, times};
@@ -6,7 +6,7 @@ use conclave_types::object;
 use std::time::Duration;
 
 impl Fields {
-    /// A duration, which is negative where the flag says so. `null` says nothing.
+    /// Returns whether the duration is negative, and its magnitude. `null` counts as missing.
     pub fn duration(&self, name: &'static str) -> Result<Option<(bool, Duration)>, Refusal> {
         let text = match self.text(name) {
             None | Some("null") => return Ok(None),
@@ -22,12 +22,12 @@ impl Fields {
         })
     }
 
-    /// How long something is to live. Nothing is zero.
+    /// Parses a TTL, which must not be negative. A missing one is zero.
     pub fn lifetime(&self, name: &'static str) -> Result<Duration, Refusal> {
         match self.duration(name)? {
             None => Ok(Duration::ZERO),
             Some((true, _)) => Err(Refusal::field(name, format!("{name} must be positive"))),
-            // What Go's durations hold.
+            // The range of Go's `time.Duration`.
             Some((false, lifetime)) if i64::try_from(lifetime.as_nanos()).is_err() => {
                 Err(Refusal::field(name, "it is longer than 292 years"))
             }

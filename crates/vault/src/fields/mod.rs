@@ -1,14 +1,16 @@
-//! What a body says, read as leniently as Vault reads it: a number may be in quotes, `null` is nothing, `true` is 1. Nothing
-//! that is no value of the field's kind is taken for one.
+//! The fields of a request body, parsed as leniently as Vault parses them.
 //!
-//! | file       | idea                                  |
-//! |------------|----------------------------------------|
-//! | `several`  | fields that say more than one thing    |
-//! | `duration` | and how long something is to be        |
-//! | `field`    | a field's name, type and class         |
-//! | `check`    | validation against a route's fields    |
-//! | `codec`    | conversions to and from stored values  |
-//! | `table`    | the settings of one resource           |
+//! A number may be quoted, `null` counts as missing, and `true` is 1. A value that cannot be converted to the
+//! field's type is an error.
+//!
+//! | module | purpose |
+//! |---|---|
+//! | `collections` | list and map fields |
+//! | `duration` | duration fields |
+//! | `field` | a field's name, type and class |
+//! | `check` | validation against a route's fields |
+//! | `codec` | conversions to and from stored values |
+//! | `table` | the settings of one resource |
 
 mod check;
 pub mod codec;
@@ -28,10 +30,10 @@ use conclave_types::object::{Object, ObjectError};
 use std::sync::Arc;
 use zeroize::Zeroizing;
 
-/// How deep a value lies in a body.
+/// The nesting depth at which a body contains a secret's value.
 const LEVELS: usize = 1;
 
-/// A body's fields.
+/// The top-level fields of a request body.
 pub struct Fields(Option<Arc<Object>>);
 
 impl From<Object> for Fields {
@@ -83,12 +85,12 @@ pub(super) fn parse_json(body: &[u8], values_max: usize) -> Result<Option<Object
 }
 
 impl Fields {
-    /// Reads a body; an empty one has none.
+    /// An empty body has no fields.
     pub fn read(body: &(impl FieldSource + ?Sized)) -> Result<Self, Refusal> {
         body.to_object().map(Self)
     }
 
-    /// Only these fields. `None`: it has none of them.
+    /// Selects the named fields. Returns `None` if the body has none of them.
     pub fn only(&self, names: &[&str]) -> Option<Self> {
         let mut selected: Option<Object> = None;
         for name in names {
@@ -99,12 +101,12 @@ impl Fields {
         selected.map(Self::from)
     }
 
-    /// The text of a field that is there.
+    /// The raw JSON of a field.
     fn text(&self, name: &str) -> Option<&str> {
         self.0.as_ref()?.field(name)
     }
 
-    /// A field that is an object. `null` is none.
+    /// Parses an object field. `null` counts as missing.
     pub fn object(&self, name: &'static str) -> Result<Option<Object>, Refusal> {
         let Some(object) = self.0.as_ref() else {
             return Ok(None);
@@ -128,7 +130,7 @@ impl Fields {
         Ok(Some(object.into()))
     }
 
-    /// A text. A number is the one that it came as, and `null` is none.
+    /// Parses a string field. A number is taken as written, and `null` counts as missing.
     pub fn string(&self, name: &'static str) -> Result<Option<Zeroizing<String>>, Refusal> {
         match self.text(name) {
             None | Some("null") => Ok(None),
@@ -138,7 +140,7 @@ impl Fields {
         }
     }
 
-    /// A whole number.
+    /// Parses an integer field.
     pub fn integer(&self, name: &'static str) -> Result<Option<i64>, Refusal> {
         let Some(text) = self.text(name) else {
             return Ok(None);
@@ -148,7 +150,7 @@ impl Fields {
             .ok_or_else(|| Refusal::field(name, "it must be a whole number"))
     }
 
-    /// Yes or no.
+    /// Parses a boolean field.
     pub fn flag(&self, name: &'static str) -> Result<Option<bool>, Refusal> {
         let Some(text) = self.text(name) else {
             return Ok(None);
@@ -163,13 +165,13 @@ impl Fields {
             .ok_or_else(|| Refusal::field(name, "it must be true or false"))
     }
 
-    /// Whether a field is there, and neither `null` nor `false`.
+    /// Whether a field is present and not `null`, `false` or an empty string.
     pub fn says_something(&self, name: &str) -> bool {
         let said = self.text(name).unwrap_or("null");
         !matches!(said.trim_matches('"'), "null" | "false" | "")
     }
 
-    /// What the caller said and nobody knows here, to be told so.
+    /// Returns a warning that names the fields that are not in `known`, if there are any.
     pub fn unknown(&self, known: &[&str]) -> Vec<String> {
         let names = self
             .0
@@ -190,7 +192,7 @@ impl Fields {
     }
 }
 
-/// The version of this number, if there ever is one.
+/// Converts a version number. Returns `None` if it is out of range.
 pub(super) fn version(number: i64) -> Option<Version> {
     u32::try_from(number).ok().and_then(Version::new)
 }

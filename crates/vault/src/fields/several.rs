@@ -1,4 +1,4 @@
-//! Fields that say more than one thing: texts, versions, pairs.
+//! Parses list and map fields.
 
 use super::{Fields, integer, plain, version};
 use crate::{body::VALUES_MAX, errors::Refusal};
@@ -9,14 +9,14 @@ use serde_json::{Value, value::RawValue};
 use std::collections::BTreeMap;
 use zeroize::Zeroizing;
 
-/// What a request says of pairs: `None` for `null`.
+/// A map field of a merge patch. `None` stands for `null`, for the whole map and for each value.
 pub type Pairs = Option<BTreeMap<String, Option<String>>>;
 
 /// The most versions that one request can name.
 const VERSIONS_MAX: usize = 4_096;
 
 impl Fields {
-    /// A list of texts, or one text with commas.
+    /// Parses a list of strings, or one comma-separated string.
     pub fn strings(&self, name: &'static str) -> Result<Option<Vec<String>>, Refusal> {
         let wrong = || Refusal::field(name, "it must be a list of texts");
         let text = match self.text(name) {
@@ -42,7 +42,7 @@ impl Fields {
         texts.collect::<Option<_>>().map(Some).ok_or_else(wrong)
     }
 
-    /// Numbers of versions: a list, or text with commas. Those that no version has are left out.
+    /// Parses `versions`, a list or a comma-separated string. Numbers that are out of range are dropped.
     pub fn versions(&self) -> Result<Vec<Version>, Refusal> {
         const NAME: &str = "versions";
         let wrong = || Refusal::field(NAME, "it must be a list of whole numbers");
@@ -100,7 +100,7 @@ impl Fields {
         pairs.map(Some).ok_or_else(wrong)
     }
 
-    /// Pairs of texts. `null` takes all of them away, or the one that has it.
+    /// Parses a map of strings. `null` removes the whole map, or the key that has it as its value.
     pub fn pairs(&self, name: &'static str) -> Result<Option<Pairs>, Refusal> {
         if self.text(name).is_none() {
             return Ok(None);
@@ -116,7 +116,7 @@ impl Fields {
                 value if value.starts_with(['{', '[']) => {
                     return Err(Refusal::field(name, "each value must be a text"));
                 }
-                // A number is the text that it came as.
+                // A number is taken as written.
                 value => {
                     Some(object::text_of(value).map_or_else(|| value.to_owned(), |text| text.to_string()))
                 }

@@ -1,4 +1,4 @@
-//! How ways to log in call entities.
+//! The `identity/entity-alias` routes. An alias is an entity's name at one auth mount.
 
 use super::{
     super::{
@@ -50,7 +50,6 @@ const FIELDS: [Field; 8] = [
     .without_effect(),
 ];
 
-/// Their paths.
 pub(super) fn routes() -> Vec<(&'static str, At)> {
     use Action::{Delete, Info, List, Put};
     let ids = || At::new("The ids of all aliases of entities.").list(List, list);
@@ -117,7 +116,7 @@ async fn write_by_id(call: Call, id: Rest, body: Body) -> Result<Answer, Refusal
     store(&call, Some(id.as_str().to_owned()), &Fields::read(&body)?).await
 }
 
-/// What a request wants of an alias.
+/// A request to create or update an alias.
 struct Wanted {
     id: Option<String>,
     entity: Option<String>,
@@ -152,7 +151,7 @@ async fn store(call: &Call, id: Option<String>, fields: &Fields) -> Result<Answe
 }
 
 impl Wanted {
-    /// Answers the ids of the alias and its entity, unless all was so before.
+    /// Applies the request. Returns the IDs of the alias and its entity, or `None` if nothing changed.
     fn carry_out(
         &self,
         draft: &mut Draft<'_>,
@@ -190,7 +189,8 @@ impl Wanted {
                 let next = drafted(draft, call.home(), By::Id(id))?;
                 let next = next.ok_or_else(|| invalid("invalid canonical ID"))?;
                 if let Some(holder) = holder {
-                    // It leaves the one before it comes to the other.
+                    // Remove the alias from the old entity first, or the new one would collide with its index
+                    // records.
                     let mut left = Entity::clone(&holder);
                     left.aliases.retain(|own| own.id != alias.id);
                     left.changed_ms = now_ms;
@@ -213,7 +213,7 @@ impl Wanted {
         Ok(Some(ids))
     }
 
-    /// The alias that is meant, and whose it is.
+    /// Finds the existing alias that the request refers to, and its entity.
     fn present(
         &self,
         draft: &mut Draft<'_>,

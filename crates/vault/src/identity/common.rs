@@ -1,4 +1,4 @@
-//! What requests about identities have in common, and how all of them are listed.
+//! Helpers that the identity handlers share: lookups and list responses.
 
 use super::{
     super::{call::Call, envelope, errors::Refusal, query},
@@ -10,21 +10,21 @@ use conclave_service::operations::OperationError;
 use serde_json::{Map, Value, json};
 use std::sync::Arc;
 
-/// One of a list: its key, the id by which more is told of it, and that.
+/// An item of a list: its key, its ID in `key_info`, and its value there.
 pub(super) type Listed = (String, String, Value);
 
-/// The most that one answer lists where nobody says how many.
+/// The maximum number of items in one list response.
 const LISTED_MAX: usize = 100_000;
 
 impl Call {
-    /// The groups of the namespace, as this node has applied them.
+    /// The namespace's groups, from this node's applied state.
     pub(super) async fn groups(&self) -> Result<Arc<Groups>, OperationError> {
         let registry = self.edge.operations.registry();
         let records = registry.records(self.home(), self.deadline()).await?;
         Ok(Groups::of(&records)?)
     }
 
-    /// Whether a mount of the namespace has this accessor.
+    /// Fails unless a mount of the namespace has this accessor.
     pub(super) async fn check_accessor(&self, accessor: &str) -> Result<(), Refusal> {
         let mounts = self
             .edge
@@ -39,7 +39,7 @@ impl Call {
         )))
     }
 
-    /// Lists what `pick` makes of all entities, or of so many after one.
+    /// Lists the items that `pick` derives from each entity, honoring the `after` and `limit` parameters.
     pub(super) async fn list_entities(
         &self,
         what: &str,
@@ -72,12 +72,12 @@ impl Call {
         self.answer_list(listed)
     }
 
-    /// An entity by its id.
+    /// Finds an entity in the request's namespace.
     pub(super) async fn entity(&self, by: By<'_>) -> Result<Option<Arc<Entity>>, OperationError> {
         super::entity::find(&self.edge, self.home(), by, self.deadline()).await
     }
 
-    /// Answers a list, without what the caller may not be shown of it.
+    /// Builds a list response, without the keys that the caller's policies hide.
     pub(super) fn answer_list(&self, listed: Vec<Listed>) -> Result<Answer, Refusal> {
         let mut keys: Vec<String> = listed.iter().map(|(key, ..)| key.clone()).collect();
         self.bearer.retain_shown(&mut keys);
@@ -87,7 +87,7 @@ impl Call {
         let mut shown = keys.iter().peekable();
         let mut info = Map::new();
         for (key, id, about) in listed {
-            // They are in the same order.
+            // `keys` is a subsequence of `listed`.
             if shown.next_if(|shown| **shown == key).is_some() {
                 info.insert(id, about);
             }

@@ -1,4 +1,4 @@
-//! Entities, as administrators see and change them.
+//! The `identity/entity` routes: create, read, update, list and delete entities.
 
 use super::{
     super::{
@@ -61,7 +61,6 @@ fn request_fields() -> Vec<Field> {
     fields
 }
 
-/// Their paths.
 pub(super) fn routes() -> Vec<(&'static str, At)> {
     use Action::{Delete, Info, List, Put};
     const ONE: &str = "Somebody, however they log in.";
@@ -111,7 +110,7 @@ async fn read_by_name(call: Call, name: Rest) -> Result<Answer, Refusal> {
     show(&call, By::Name(name.as_str())).await
 }
 
-/// Answers with an entity.
+/// Audits the lookup and responds with the entity.
 pub(super) async fn show(call: &Call, by: By<'_>) -> Result<Answer, Refusal> {
     call.look(&by.told()).await?;
     let entity = call.entity(by).await?.ok_or(Refusal::Nothing)?;
@@ -266,9 +265,9 @@ async fn delete_by_name(call: Call, name: Rest) -> Result<Answer, Refusal> {
     take_away(&call, &[By::Name(name.as_str())]).await
 }
 
-/// So many are taken away in one command. Each is several records: one and two more for each of its aliases.
+/// The number of entities deleted in one command. Each has several records, including two per alias.
 const TOGETHER: usize = 16;
-/// The most that one request names.
+/// The maximum number of entities in a batch delete.
 const NAMED_MAX: usize = 16_384;
 
 async fn delete_several(call: Call, body: Body) -> Result<Answer, Refusal> {
@@ -311,7 +310,7 @@ async fn take_away(call: &Call, those: &[By<'_>]) -> Result<Answer, Refusal> {
     Ok(envelope::done(&call.caller, &[]))
 }
 
-/// Takes entities out of all groups that name them, and others in where these take their place.
+/// Removes entities from all groups. `gone` maps each ID to the entity that replaces it, if any.
 pub(super) fn replace_members(
     draft: &mut Draft<'_>,
     call: &Call,

@@ -1,4 +1,5 @@
-//! Somebody, however they log in, as it is kept: one record by an id, and small ones by all else that an entity is found by.
+//! The stored form of an entity: one record under its ID, and small index records for its name, aliases and
+//! merged IDs.
 
 use conclave_api::Edge;
 use conclave_catalog::registry::{Draft, Page, Record, Seen};
@@ -13,47 +14,47 @@ use std::{
 use tokio::time::Instant;
 use zeroize::Zeroizing;
 
-/// Where entities lie, and all by which they are found.
+/// The registry directory of entities and their index records.
 pub(super) const FOLDER: &str = "identity";
 
-/// Somebody. What a later build adds has a default.
+/// A user or application, across all auth methods. Fields added later need a default.
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Entity {
-    /// Random, for good.
+    /// Random and immutable.
     pub(super) id: String,
-    /// Nobody else in the namespace has it, in capitals either.
+    /// Unique in the namespace, ignoring case.
     pub(super) name: String,
     pub(super) metadata: BTreeMap<String, String>,
-    /// Their tokens may do what these allow, beside their own.
+    /// Policies that the entity's tokens have in addition to their own.
     pub(super) policies: Vec<String>,
-    /// Their tokens may do nothing.
+    /// The tokens of a disabled entity are denied everything.
     pub(super) is_disabled: bool,
-    /// The ids of those that are this one now.
+    /// The IDs of the entities that were merged into this one.
     pub(super) merged: Vec<String>,
-    /// One for each way to log in.
+    /// At most one per auth mount.
     pub(super) aliases: Vec<Alias>,
-    /// By the clocks of nodes, in milliseconds since 1970, as all times here.
+    /// Unix time in milliseconds, by a node's clock, like all times in this module.
     pub(super) made_ms: u64,
     pub(super) changed_ms: u64,
 }
 
-/// How one way to log in calls them.
+/// An entity's name at one auth mount.
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Alias {
     pub(super) id: String,
     pub(super) mount_accessor: String,
     pub(super) name: String,
-    /// What was said of them when they last logged in there.
+    /// The metadata of the last login.
     pub(super) metadata: BTreeMap<String, String>,
-    /// In which groups they were then, as that way calls them.
+    /// The group names that the auth method reported at the last login.
     pub(super) groups: BTreeSet<String>,
-    /// What administrators say of them.
+    /// Metadata set by administrators or by the role.
     pub(super) custom_metadata: BTreeMap<String, String>,
     /// The keys of `custom_metadata` that the last login took from its role. The next login replaces them.
     pub(super) role_metadata_keys: BTreeSet<String>,
-    /// Whose it was before.
+    /// The IDs of the entities that it belonged to before merges.
     pub(super) merged_from: Vec<String>,
     pub(super) made_ms: u64,
     pub(super) changed_ms: u64,
@@ -72,11 +73,11 @@ impl Record for Entity {
     }
 }
 
-/// By what an entity is found.
+/// A key by which an entity is looked up.
 #[derive(Clone, Copy)]
 pub(super) enum By<'a> {
     Id(&'a str),
-    /// That of one that was merged into it.
+    /// The ID of an entity that was merged into it.
     FormerId(&'a str),
     Name(&'a str),
     AliasId(&'a str),
@@ -87,7 +88,7 @@ pub(super) enum By<'a> {
 }
 
 impl By<'_> {
-    /// The name of the record that says which entity it is.
+    /// The name of the entity's record, or of the index record that points to it.
     fn path(self) -> String {
         match self {
             Self::Id(id) => format!("{FOLDER}/{id}"),
@@ -100,7 +101,7 @@ impl By<'_> {
         }
     }
 
-    /// As audit records call a look for it.
+    /// Describes a lookup by this key for the audit log.
     pub(super) fn told(self) -> String {
         let path = self.path();
         match self {
@@ -124,12 +125,12 @@ pub fn audit_alias<'a>(mount_accessor: &str, name: &'a str) -> &'a str {
     }
 }
 
-/// Names that differ only in capitals are one.
+/// Folds case, because names are case-insensitive.
 pub(super) fn folded(name: &str) -> String {
     name.to_lowercase()
 }
 
-/// Says which entity is found by something else than its id.
+/// An index record that points to an entity's ID.
 #[derive(PartialEq, Serialize, Deserialize)]
 struct Found {
     entity: String,
@@ -161,7 +162,7 @@ pub(super) fn read<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {
     serde_json::from_slice(bytes).ok()
 }
 
-/// The entity of an id, as this node has applied it, and that it still is so.
+/// Reads an entity by ID from this node's applied state, with a precondition that it is unchanged.
 pub(super) async fn look(
     edge: &Edge,
     home: &NamespacePath,
@@ -172,7 +173,7 @@ pub(super) async fn look(
     Ok(registry.look(home, &By::Id(id).path(), deadline).await?)
 }
 
-/// An entity, as this node has applied it.
+/// Finds an entity in this node's applied state.
 pub(super) async fn find(
     edge: &Edge,
     home: &NamespacePath,
@@ -190,7 +191,7 @@ pub(super) async fn find(
     }
 }
 
-/// The same for a change.
+/// Like [`find`], within a change.
 pub(super) fn drafted(
     draft: &mut Draft<'_>,
     home: &NamespacePath,
@@ -205,7 +206,7 @@ pub(super) fn drafted(
     }
 }
 
-/// Makes, replaces or takes away an entity, with all by which it is found.
+/// Creates, replaces or deletes an entity together with its index records.
 pub(super) fn replace(
     draft: &mut Draft<'_>,
     home: &NamespacePath,
@@ -232,7 +233,7 @@ pub(super) fn replace(
     Ok(())
 }
 
-/// Has it recorded that somebody wanted one taken away who is not there.
+/// Deletes an entity that does not exist, so that the attempt is audited.
 pub(super) fn note_absent(
     draft: &mut Draft<'_>,
     home: &NamespacePath,
@@ -245,7 +246,7 @@ pub(super) fn note_absent(
     Ok(())
 }
 
-/// All by which an entity is found beside its id.
+/// The names of an entity's index records.
 fn ways_to(entity: Option<&Entity>) -> BTreeSet<String> {
     let Some(entity) = entity else {
         return BTreeSet::new();
@@ -262,13 +263,14 @@ fn ways_to(entity: Option<&Entity>) -> BTreeSet<String> {
     ways.map(By::path).collect()
 }
 
-/// How many entities a namespace has, as this node has applied it.
+/// Counts a namespace's entities in this node's applied state.
 pub async fn count(edge: &Edge, home: &NamespacePath, deadline: Instant) -> Result<usize, OperationError> {
     let all = page(edge, home, None, usize::MAX, |_| Some(()), deadline);
     Ok(all.await?.picked.len())
 }
 
-/// What `pick` makes of all entities of a namespace, as this node has applied them: in pages, in an order that says nothing.
+/// Maps a page of a namespace's entities with `pick`. It reads this node's applied state, in an arbitrary but
+/// stable order.
 pub(super) async fn page<T: Send + 'static>(
     edge: &Edge,
     home: &NamespacePath,

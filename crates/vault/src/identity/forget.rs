@@ -1,4 +1,4 @@
-//! What is forgotten of people once a way to log in is gone for good.
+//! Removes the entity aliases of an auth mount that was destroyed.
 
 use super::entity::{By, Entity, FOLDER, drafted, replace};
 use conclave_catalog::registry::Draft;
@@ -10,9 +10,9 @@ use conclave_types::name::NamespacePath;
 use std::{sync::Arc, time::Duration};
 use tokio::time::Instant;
 
-/// People that one command changes.
+/// The number of entities that one command changes.
 const AT_ONCE: usize = 64;
-/// How long it may take to find them: they are looked for among all.
+/// The timeout for one page. Finding it may scan all entities.
 const PATIENCE: Duration = Duration::from_secs(600);
 
 /// The clean-up that removes a destroyed auth mount's entity aliases, for `Mounts::forget_also`.
@@ -20,7 +20,7 @@ pub fn alias_clean_up(operations: Arc<Operations>) -> Box<Forget> {
     Box::new(move |caller, home, accessor| Box::pin(forget_mount(operations.clone(), caller, home, accessor)))
 }
 
-/// Takes away how a mount called the entities of its namespace. They stay: others may call them too.
+/// Removes a mount's aliases. The entities remain, because they may have aliases at other mounts.
 async fn forget_mount(
     operations: Arc<Operations>,
     caller: Caller,

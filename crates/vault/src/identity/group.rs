@@ -1,4 +1,5 @@
-//! Several of them, and in which groups somebody is. They are few: all nodes hold them in memory.
+//! The stored form of a group, and the index of group membership. Groups are few, so every node keeps them in
+//! memory.
 
 use super::entity::{Entity, folded, read};
 use conclave_catalog::registry::{DamagedRecord, Draft, Record, Records};
@@ -14,29 +15,28 @@ use std::{
 };
 use zeroize::Zeroizing;
 
-/// A group. What a later build adds has a default.
+/// A group of entities and other groups. Fields added later need a default.
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Group {
-    /// Random, for good.
+    /// Random and immutable.
     pub(super) id: String,
-    /// No other group of the namespace has it, in capitals either.
+    /// Unique in the namespace, ignoring case.
     pub(super) name: String,
-    /// Its members are those of whom it is said when they log in. Else they are named here.
+    /// An external group's members are reported by logins. An internal group lists its members here.
     pub(super) is_external: bool,
     pub(super) metadata: BTreeMap<String, String>,
     pub(super) policies: Vec<String>,
     pub(super) entities: BTreeSet<String>,
     pub(super) groups: BTreeSet<String>,
-    /// How one way to log in calls it.
     pub(super) alias: Option<GroupAlias>,
     pub(super) made_ms: u64,
     pub(super) changed_ms: u64,
-    /// Counts its changes.
+    /// The number of changes, served as `modify_index`.
     pub(super) changes: u64,
 }
 
-/// How one way to log in calls a group.
+/// An external group's name at one auth mount.
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct GroupAlias {
@@ -59,12 +59,12 @@ impl Record for Group {
     }
 }
 
-/// Is written whenever any group is: whoever is judged by which groups there are names this record.
+/// A counter that is written with every group, so that one precondition can cover all groups.
 #[derive(Default, Serialize, Deserialize)]
 pub(super) struct Changes(u64);
 
 impl Changes {
-    /// Its one name.
+    /// The name of the only record of this kind.
     pub(super) const NAME: &'static str = "all";
 }
 
@@ -80,7 +80,7 @@ impl Record for Changes {
     }
 }
 
-/// The groups of a namespace, as they were at one index.
+/// The groups of a namespace as of one log index.
 #[derive(Default)]
 pub(super) struct Groups {
     /// Unique in this process, so that values computed from the groups can tell when they are outdated.
@@ -89,12 +89,12 @@ pub(super) struct Groups {
     by_name: HashMap<String, String>,
     by_alias: HashMap<(String, String), String>,
     by_alias_id: HashMap<String, String>,
-    /// In which an entity or a group is.
+    /// Maps the ID of an entity or group to the groups that list it as a member.
     holding: HashMap<String, Vec<String>>,
 }
 
 impl Groups {
-    /// Those of these records.
+    /// Builds the index for these records, or returns the cached one.
     pub(super) fn of(records: &Records) -> Result<Arc<Self>, DamagedRecord> {
         static NEXT_GENERATION: AtomicU64 = AtomicU64::new(0);
         records.index_of(&[Group::KIND], || {
@@ -134,8 +134,8 @@ impl Groups {
         above.filter_map(|id| self.by_id.get(id))
     }
 
-    /// In which groups somebody is: first those that say so, or of which it was said at a login, then those that have these
-    /// as members, however many lie between.
+    /// Returns an entity's direct groups (internal and external), then the groups that it inherits through
+    /// any number of parents.
     pub(super) fn with(&self, entity: &Entity) -> [Vec<&Arc<Group>>; 2] {
         let named = self.above(&entity.id);
         let told = entity.aliases.iter().flat_map(|alias| {
@@ -154,7 +154,7 @@ impl Groups {
         ]
     }
 
-    /// Whether a group would be its own member, through any others, if it had these members.
+    /// Whether these member groups would create a cycle.
     pub(super) fn would_hold_itself(&self, id: &str, members: &BTreeSet<String>) -> bool {
         members.contains(id) || self.all_above([id]).keys().any(|above| members.contains(*above))
     }
@@ -192,7 +192,7 @@ impl FromIterator<Arc<Group>> for Groups {
     }
 }
 
-/// Makes, replaces or takes away a group.
+/// Creates, replaces or deletes a group.
 pub(super) fn replace(
     draft: &mut Draft<'_>,
     home: &NamespacePath,
@@ -255,7 +255,7 @@ mod tests {
             (ids(&direct), ids(&inherited)),
             (vec!["g1".into(), "g3".into()], vec!["g2".into()])
         );
-        // As one way to log in says it, and no other.
+        // A group name counts only for the mount that reported it.
         for (mount_accessor, is_in) in [("auth_jwt_1", true), ("auth_jwt_2", false)] {
             ada.aliases = vec![Alias {
                 mount_accessor: mount_accessor.to_owned(),

@@ -1,4 +1,5 @@
-//! How ways to log in call groups: by that somebody who logs in comes to an external one.
+//! The `identity/group-alias` routes. An alias maps a group name that an auth method reports to an external
+//! group.
 
 use super::{
     super::{
@@ -33,7 +34,6 @@ const FIELDS: [Field; 4] = [
     field("canonical_id", Kind::Text, "The ID of the group."),
 ];
 
-/// Their paths.
 pub(super) fn routes() -> Vec<(&'static str, At)> {
     use Action::{Delete, Info, List, Put};
     let ids = || At::new("The ids of all aliases of groups.").list(List, list);
@@ -174,7 +174,7 @@ async fn store(call: &Call, id: Option<String>, fields: &Fields) -> Result<Answe
 }
 
 impl Group {
-    /// The same, about to be changed.
+    /// A copy with its modification time and counter advanced.
     fn changed(&self, now_ms: u64) -> Self {
         Self {
             changed_ms: now_ms,

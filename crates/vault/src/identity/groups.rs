@@ -1,4 +1,4 @@
-//! Groups, as administrators see and change them.
+//! The `identity/group` routes: create, read, update, list and delete groups.
 
 use super::{
     super::{
@@ -67,7 +67,6 @@ fn request_fields() -> Vec<Field> {
     fields
 }
 
-/// Their paths.
 pub(super) fn routes() -> Vec<(&'static str, At)> {
     use Action::{Delete, Info, List, Put};
     const ONE: &str = "Several entities, and what all of them may do.";
@@ -103,7 +102,7 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
     ]
 }
 
-/// Which group is meant.
+/// A key by which a group is looked up.
 #[derive(Clone, Copy)]
 enum Which<'a> {
     Id(&'a str),
@@ -130,10 +129,10 @@ async fn read_by_name(call: Call, name: Rest) -> Result<Answer, Refusal> {
     .await
 }
 
-/// The most members of an external group that are shown.
+/// The maximum number of members shown for an external group.
 const SHOWN_MEMBERS_MAX: usize = 10_000;
 
-/// Answers with a group. `meant`: by what somebody asked for it.
+/// Audits the lookup and responds with the group. `meant` is the ID or name in the request.
 pub(super) async fn show(
     call: &Call,
     meant: &str,
@@ -144,7 +143,7 @@ pub(super) async fn show(
     let group = find(&groups).ok_or(Refusal::Nothing)?;
     let members = match &group.alias {
         Some(alias) if group.is_external => {
-            // Each of them says so.
+            // External membership is stored in the entities' aliases.
             let (all, id, accessor) = (groups.clone(), group.id.clone(), alias.mount_accessor.clone());
             let is_in = move |entity: Arc<super::entity::Entity>| {
                 let alias = entity.alias(&accessor)?;
@@ -229,7 +228,7 @@ async fn write_by_name(call: Call, name: Rest, body: Body) -> Result<Answer, Ref
     .await
 }
 
-/// What a request says of a group.
+/// A request to create or update a group.
 struct Wanted {
     name: Option<String>,
     kind: Option<String>,
@@ -237,7 +236,7 @@ struct Wanted {
     groups: Option<BTreeSet<String>>,
 }
 
-/// The most members that can be named: every node holds them in memory.
+/// The maximum length of a member list. Every node keeps these lists in memory.
 const MEMBERS_MAX: usize = 16_384;
 
 async fn store(
@@ -288,7 +287,7 @@ async fn store(
 }
 
 impl Wanted {
-    /// That there are all entities that come to the group.
+    /// Checks that all newly added entities exist.
     async fn check_entities(&self, call: &Call, meant: Option<Which<'_>>) -> Result<(), Refusal> {
         let Some(entities) = &self.entities else {
             return Ok(());
@@ -310,7 +309,7 @@ impl Wanted {
         Ok(())
     }
 
-    /// What becomes of a group, or which is made.
+    /// Returns the new or updated group.
     fn of(
         &self,
         present: Option<&Arc<Group>>,
@@ -358,7 +357,7 @@ impl Wanted {
 }
 
 impl Group {
-    /// One with a name that nobody chose.
+    /// A group with a generated name.
     pub(super) fn new(now_ms: u64) -> Self {
         Self {
             id: random_uuid(),

@@ -1,4 +1,5 @@
-//! Who holds a token, as it is judged: their policies, those of their groups, and what is filled into paths.
+//! A token's entity as authorization needs it: its policies, its groups' policies and the values for policy
+//! templates.
 
 use super::{
     entity::{self, By, Entity},
@@ -13,17 +14,17 @@ use conclave_vault_policy as policy;
 use std::sync::Arc;
 use tokio::time::Instant;
 
-/// Who holds a token.
+/// The entity that a token belongs to.
 pub(crate) struct Known {
     id: String,
-    /// `None`: they are gone, or were disabled: their tokens may do nothing.
+    /// `None` if the entity was deleted or disabled. Its tokens are then denied everything.
     entity: Option<Arc<Entity>>,
-    /// That they are as they were found.
+    /// A precondition that the entity is unchanged.
     pub(crate) unchanged: Precondition,
 }
 
 impl Known {
-    /// Finds who holds a token that says this id, as this node has applied them.
+    /// Finds the entity in this node's applied state, following a merge.
     pub(crate) async fn find(
         edge: &Edge,
         home: &NamespacePath,
@@ -43,7 +44,7 @@ impl Known {
         })
     }
 
-    /// That no group became another: for whoever is judged by the records themselves.
+    /// A precondition that no group changed, for a request that is authorized by individual records.
     pub(crate) async fn groups_unchanged(
         edge: &Edge,
         home: &NamespacePath,
@@ -61,17 +62,17 @@ impl Known {
         Ok(Groups::of(records)?.generation)
     }
 
-    /// The id that the token says.
+    /// The entity ID in the token.
     pub(crate) fn id(&self) -> &str {
         &self.id
     }
 
-    /// Whether their tokens may do anything.
+    /// Whether the entity exists and is enabled.
     pub(crate) fn is_admitted(&self) -> bool {
         self.entity.is_some()
     }
 
-    /// Their policies, and those of all groups that they are in: sorted, each once.
+    /// The policies of the entity and all its groups, sorted and deduplicated.
     pub(crate) fn policies(&self, records: &Records) -> Result<Vec<String>, DamagedRecord> {
         let Some(entity) = &self.entity else {
             return Ok(Vec::new());
@@ -85,7 +86,7 @@ impl Known {
         Ok(policies)
     }
 
-    /// What is filled into the paths of policies of this namespace.
+    /// The values for templated policies of this namespace.
     pub(crate) fn identity(
         &self,
         records: &Records,
@@ -103,7 +104,7 @@ impl Known {
     }
 }
 
-/// The policies that tokens have beside their own because of who holds them, as this node has applied it.
+/// An entity's identity policies, from this node's applied state.
 pub(crate) async fn policies_of(
     edge: &Edge,
     home: &NamespacePath,

@@ -1,4 +1,4 @@
-//! Who logs in: found by their alias, or made when they come for the first time.
+//! Finds the entity for a login by its alias, and creates it at the first login.
 
 use super::entity::{Alias, By, Entity, audit_alias, drafted, find, replace};
 use crate::policies::present_ms;
@@ -11,28 +11,26 @@ use conclave_types::name::NamespacePath;
 use std::collections::{BTreeMap, BTreeSet};
 use tokio::time::Instant;
 
-/// What a way to log in says of somebody.
+/// The alias that an auth method reports for a login.
 pub(crate) struct Met<'a> {
-    /// The accessor of its mount.
     pub(crate) mount_accessor: &'a str,
-    /// How it calls them.
     pub(crate) name: &'a str,
     pub(crate) metadata: &'a BTreeMap<String, String>,
     /// The `alias_metadata` of the role or user. It becomes part of the alias's custom metadata.
     pub(crate) role_metadata: &'a BTreeMap<String, String>,
-    /// In which groups they are, as it calls these.
+    /// The user's groups, by the auth method's names for them.
     pub(crate) groups: &'a [String],
 }
 
-/// The most groups of which a login can say that somebody is in them.
+/// The maximum number of groups that a login can report.
 const GROUPS_MAX: usize = 1_024;
-/// The most bytes of a name of a person or group.
+/// The maximum length of an entity, alias or group name.
 pub(super) const NAME_BYTES_MAX: usize = 1_024;
 
-/// The id of who logs in. Whoever comes several times at once, at whichever nodes, is one.
+/// Returns the entity's ID. Concurrent first logins, at any nodes, get the same entity.
 ///
 /// # Errors
-/// Denied: they were disabled.
+/// `Denied` if the entity is disabled.
 pub(crate) async fn entity(
     edge: &Edge,
     caller: &Caller,
@@ -45,7 +43,7 @@ pub(crate) async fn entity(
         mount_accessor: met.mount_accessor,
         name: met.name,
     };
-    // What is not so any more is seen when the token is used.
+    // A stale read is safe: the entity is checked again whenever the token is used.
     if let Some(entity) = find(edge, home, by, deadline).await?
         && entity
             .alias(met.mount_accessor)
@@ -75,7 +73,8 @@ pub(crate) async fn entity(
         replace(draft, home, before.as_deref(), Some(&entity))?;
         Ok(entity.id)
     };
-    // It holds whatever becomes of the login: and that may be about to spend a use of what was presented.
+    // This change is independent of the login's preconditions, and must not spend a use of the presented
+    // credential.
     let caller = &Caller {
         basis: Basis::default(),
         ..caller.clone()
@@ -103,7 +102,7 @@ impl Met<'_> {
         Ok(())
     }
 
-    /// Whether all of it was said before.
+    /// Whether the stored alias already has all of this.
     fn is_known(&self, alias: &Alias) -> bool {
         let is_stored = |(key, value): (&String, &String)| alias.custom_metadata.get(key) == Some(value);
         alias.metadata == *self.metadata
@@ -128,11 +127,11 @@ impl Met<'_> {
 }
 
 impl Entity {
-    /// Somebody new, with a name that nobody chose.
+    /// An entity with a generated name.
     pub(super) fn new(now_ms: u64) -> Self {
         let id = random_uuid();
         Self {
-            // So long that nobody else has it.
+            // Long enough to be unique.
             name: format!("entity_{}", &random_uuid()[..18]),
             id,
             made_ms: now_ms,

@@ -1,4 +1,4 @@
-//! Entities and groups, found by whatever is known of them.
+//! The `identity/lookup` routes, which find an entity or group by ID, name or alias.
 
 use super::{
     super::{
@@ -16,7 +16,6 @@ use super::{
 use conclave_api::Answer;
 use conclave_cluster::model::Action;
 
-/// Their paths.
 pub(super) fn routes() -> Vec<(&'static str, At)> {
     const FIELDS: [Field; 5] = [
         field("id", Kind::Text, "Its id."),
@@ -57,7 +56,7 @@ async fn group(call: Call, body: Body) -> Result<Answer, Refusal> {
     found_or_not(&call, show.await)
 }
 
-/// That nobody is known by it is no error here.
+/// A lookup without a result is a 204, not an error.
 fn found_or_not(call: &Call, answer: Result<Answer, Refusal>) -> Result<Answer, Refusal> {
     match answer {
         Err(Refusal::Nothing) => Ok(envelope::done(&call.caller, &[])),
@@ -65,7 +64,7 @@ fn found_or_not(call: &Call, answer: Result<Answer, Refusal>) -> Result<Answer, 
     }
 }
 
-/// What is known: one thing.
+/// The one criterion of a lookup.
 enum Known {
     Id(String),
     Name(String),

@@ -1,4 +1,4 @@
-//! Several entities that turn out to be one person.
+//! The `identity/entity/merge` route, which merges entities into one.
 
 use super::{
     super::{
@@ -46,7 +46,7 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
 }
 
 const KEEP: &str = "conflicting_alias_ids_to_keep";
-/// The most that one request names: all that finds them changes in one command.
+/// The maximum number of source entities. All their index records change in one command.
 const MERGED_MAX: usize = 16;
 
 async fn merge(call: Call, body: Body) -> Result<Answer, Refusal> {
@@ -95,7 +95,8 @@ async fn merge(call: Call, body: Body) -> Result<Answer, Refusal> {
 }
 
 impl Entity {
-    /// Becomes another one too. Its policies stay what they were. `keep`: which alias stays where two are of one mount.
+    /// Takes over another entity's aliases and IDs, but not its policies. `keep` selects the alias where both
+    /// have one at the same mount.
     fn take_over(&mut self, other: &Self, keep: &[String]) -> Result<(), OperationError> {
         for alias in &other.aliases {
             if let Some(at) = self

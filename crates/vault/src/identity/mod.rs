@@ -1,23 +1,17 @@
-//! Who holds tokens: entities, however somebody logs in, their aliases, and groups of them.
+//! The identity engine: entities, their aliases and groups.
 //!
-//! | file           | idea                                                              |
-//! |----------------|-------------------------------------------------------------------|
-//! | `entity`       | somebody, as it is kept                                           |
-//! | `group`        | several of them, and in which groups somebody is                  |
-//! | `login`        | who logs in, found or made                                        |
-//! | `forget`       | what goes with a way to log in                                    |
-//! | `holder`       | who holds a token, for whoever judges it                          |
-//! | `common`       | what requests here have in common, and lists                      |
-//! | `said`         | what requests say of both                                         |
-//! | `shown`        | how they are shown                                                |
-//! | `entities`     | making, changing and looking at entities                          |
-//! | `merge`        | several entities that are one person                              |
-//! | `aliases`      | the same of how ways to log in call them                          |
-//! | `groups`       | the same of groups                                                |
-//! | `group_aliases`| and of how ways to log in call these                              |
-//! | `lookup`       | either, found by whatever is known                                |
+//! | module | purpose |
+//! |---|---|
+//! | `entity`, `group` | the stored records and their indexes |
+//! | `login` | finds or creates the entity for a login |
+//! | `token_entity` | a token's entity, for authorization |
+//! | `alias_cleanup` | removes the aliases of a destroyed auth mount |
+//! | `entities`, `merge`, `aliases` | the routes for entities and their aliases |
+//! | `groups`, `group_aliases` | the routes for groups and their aliases |
+//! | `lookup` | the routes that find an entity or group |
+//! | `common`, `validation`, `views` | shared lookups, field validation and response bodies |
 //!
-//! OpenBao 2.6.2 is the reference. Its OIDC provider, and second factors, are left out.
+//! It follows OpenBao 2.6.2, without the OIDC provider and MFA.
 
 mod aliases;
 mod common;

@@ -1,4 +1,4 @@
-//! What requests say of entities and groups, checked.
+//! Validates the request fields that entities and groups share.
 
 use super::{
     super::{
@@ -40,7 +40,7 @@ pub(super) fn with_path_parameters(overridden: &[&str], mut fields: Vec<Field>) 
     fields
 }
 
-/// A text that says something. It may stand in an audit record.
+/// Parses a name or ID that is safe to put in an audit entry. An empty one counts as missing.
 pub(super) fn text(fields: &Fields, name: &'static str) -> Result<Option<String>, Refusal> {
     let text = fields.string(name)?.map(|text| text.to_string());
     let text = text.filter(|text| !text.is_empty());
@@ -51,7 +51,7 @@ pub(super) fn text(fields: &Fields, name: &'static str) -> Result<Option<String>
     Ok(text)
 }
 
-/// Whether somebody or something can be called so.
+/// Whether this is a valid name for an entity, alias or group.
 pub(super) fn is_name(name: &str) -> bool {
     !name.is_empty() && name.len() <= NAME_BYTES_MAX && !name.contains(char::is_control)
 }

@@ -1,4 +1,4 @@
-//! How entities, groups and aliases are shown.
+//! The response bodies for entities, groups and aliases.
 
 use super::{
     super::{call::Call, errors::Refusal, times},
@@ -11,11 +11,11 @@ use conclave_service::mounts::Namespace;
 use serde_json::{Map, Value, json};
 use std::{collections::BTreeMap, sync::Arc};
 
-/// Where the mounts of a namespace lie, by their accessors.
+/// The type and path of each mount of a namespace, by accessor.
 pub(super) struct Places(BTreeMap<String, (&'static str, String)>);
 
 impl Places {
-    /// As this node has applied them.
+    /// Reads the mounts from this node's applied state.
     pub(super) async fn find(call: &Call) -> Result<Self, Refusal> {
         let mounts = call
             .edge
@@ -32,7 +32,7 @@ impl Places {
         Ok(Self(mounts.iter().map(place).collect()))
     }
 
-    /// Says of an alias where its mount lies, if that is still there.
+    /// Adds the mount's type and path to an alias, if the mount still exists.
     fn tell(&self, accessor: &str, mut alias: Value) -> Value {
         if let Some((engine, path)) = self.0.get(accessor) {
             alias["mount_type"] = (*engine).into();
@@ -41,7 +41,7 @@ impl Places {
         alias
     }
 
-    /// An alias of somebody.
+    /// Renders an entity alias.
     pub(super) fn alias(&self, entity: &Entity, alias: &Alias) -> Value {
         let shown = json!({
             "id": alias.id,
@@ -58,13 +58,12 @@ impl Places {
         self.tell(&alias.mount_accessor, shown)
     }
 
-    /// An alias in a list.
+    /// Renders the short form of an alias, for lists.
     pub(super) fn alias_in_list(&self, id: &str, accessor: &str, name: &str) -> Value {
         let shown = json!({ "id": id, "name": name, "mount_accessor": accessor });
         self.tell(accessor, shown)
     }
 
-    /// An alias of a group.
     pub(super) fn group_alias(&self, group: &Group, alias: &GroupAlias) -> Value {
         let shown = json!({
             "id": alias.id,
@@ -81,7 +80,7 @@ impl Places {
         self.tell(&alias.mount_accessor, shown)
     }
 
-    /// Somebody, with the groups that they are in.
+    /// Renders an entity with its groups.
     pub(super) fn entity(&self, namespace: &Namespace, entity: &Entity, groups: &Groups) -> Value {
         let ids =
             |groups: &[&Arc<Group>]| -> Vec<String> { groups.iter().map(|group| group.id.clone()).collect() };
@@ -103,7 +102,7 @@ impl Places {
         with_settings(shown, entities::SETTINGS.render(entity))
     }
 
-    /// A group, with those that it is in. `members`: who was said to be in it at a login.
+    /// Renders a group with its parents. `members` are the entities that logins reported as members.
     pub(super) fn group(
         &self,
         namespace: &Namespace,
@@ -138,12 +137,12 @@ fn with_settings(mut shown: Value, settings: BTreeMap<&'static str, Value>) -> V
     shown
 }
 
-/// As callers name the two kinds of groups.
+/// The group's `type`.
 pub(super) fn kind(group: &Group) -> &'static str {
     if group.is_external { "external" } else { "internal" }
 }
 
-/// How a namespace is called where its id is asked for.
+/// The value of `namespace_id`.
 pub(super) fn id_of(namespace: &Namespace) -> &str {
     if namespace.is_root() {
         "root"
@@ -152,7 +151,7 @@ pub(super) fn id_of(namespace: &Namespace) -> &str {
     }
 }
 
-/// Nothing where nobody said anything.
+/// Renders an empty map as `null`.
 fn pairs(pairs: &BTreeMap<String, String>) -> Value {
     if pairs.is_empty() {
         Value::Null

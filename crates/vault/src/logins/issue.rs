@@ -1,4 +1,4 @@
-//! The token of whoever logged in, and the record of whoever failed to.
+//! Issues the token for a successful login, and audits failed logins.
 
 use super::{LoggedIn, TokenParameters};
 use crate::{
@@ -21,12 +21,12 @@ use futures::future::BoxFuture;
 use ipnet::IpNet;
 use std::time::Duration;
 
-/// The most bytes of what a method says of a login, in all its pairs.
+/// The maximum total size of a login's token and alias metadata.
 const SAID_BYTES_MAX: usize = 16 * 1024;
-/// The longest name of a token's holder, in bytes.
+/// The maximum length of a display name.
 const NAME_BYTES_MAX: usize = 512;
 
-/// Gives whoever logged in a token. It hangs on the mount: disabling that ends it.
+/// Issues a token for a login. It is a child of the mount's lease, so disabling the mount revokes it.
 pub fn issue<'a>(
     edge: &'a Edge,
     caller: &'a Caller,
@@ -67,7 +67,7 @@ pub fn issue<'a>(
             role_metadata: &who.parameters.alias_metadata,
             groups: &who.groups,
         };
-        // Whoever comes for the first time is made known, whatever becomes of the login.
+        // A first login creates the entity even if the token is then not issued.
         let newcomer = without_basis(&caller);
         let entity = match identity::entity(edge, &newcomer, address.home(), met, deadline).await {
             Err(OperationError::Denied) => {
@@ -110,7 +110,7 @@ pub fn issue<'a>(
             edge.leases
                 .grant_indexed(&caller, Action::Login, (home, &subgroup), names, new, deadline);
         let granted = match granting.await {
-            // All who logged in there were just logged out: whoever asks again comes after that.
+            // All of the mount's tokens were just revoked. A retry is ordered after that.
             Err(OperationError::NotFound) => return Err(OperationError::JudgedAnew.into()),
             granted => granted?,
         };
@@ -121,8 +121,8 @@ pub fn issue<'a>(
     })
 }
 
-/// Records that somebody failed to log in, alone or with others from the same address. `who`: as whom, in the caller's own
-/// words. Answers `refusal`, or why it could not be recorded.
+/// Audits a failed login, possibly aggregated with others from the same address. `who` is the name that the
+/// caller tried. Returns `refusal`, or the error that prevented the audit entry.
 pub fn refused<'a>(
     edge: &'a Edge,
     caller: &'a Caller,
@@ -145,7 +145,7 @@ pub fn refused<'a>(
     })
 }
 
-/// The same caller, for what is done whatever became of what the login was judged by.
+/// The caller without the login's preconditions, for commands that must apply even if those fail.
 fn without_basis(caller: &Caller) -> Caller {
     Caller {
         basis: Basis::default(),
@@ -153,7 +153,7 @@ fn without_basis(caller: &Caller) -> Caller {
     }
 }
 
-/// Those of a token that a login gets. What allows everything is never among them.
+/// The policies of a login's token. `root` and `response-wrapping` are rejected.
 pub(super) fn policies(parameters: &TokenParameters) -> Result<Vec<String>, Refusal> {
     let mut policies = parameters.policies.clone();
     if !parameters.no_default_policy {
@@ -170,7 +170,7 @@ pub(super) fn policies(parameters: &TokenParameters) -> Result<Vec<String>, Refu
     }
 }
 
-/// How long tokens live that are made by these, where such a mount allows it.
+/// Combines the role's TTL settings with the mount's.
 fn terms(parameters: &TokenParameters, mount: MountTtls) -> Terms {
     let ms = Duration::from_millis;
     Terms {
@@ -190,7 +190,7 @@ fn bound_to(parameters: &TokenParameters, caller: &Caller) -> Vec<IpNet> {
     }
 }
 
-/// What records call the holder: after the mount, and perhaps after the name by which somebody logged in.
+/// The token's display name, which the audit log shows: the mount's path, then the login's name, if any.
 fn display_name(mount: &str, name: &str) -> String {
     let mount = mount.strip_prefix("auth/").unwrap_or(mount).replace('/', "-");
     match plain(&format!("{mount}{name}")).trim_end_matches('-') {
@@ -199,7 +199,7 @@ fn display_name(mount: &str, name: &str) -> String {
     }
 }
 
-/// A name that fits into records: short, on one line.
+/// Makes a name fit for the audit log: truncated, and without control characters.
 fn plain(name: &str) -> String {
     let plain = |character: char| if character.is_control() { '-' } else { character };
     let mut name: String = name.chars().map(plain).collect();

@@ -1,4 +1,4 @@
-//! The roles of a method that has nothing special about them: made, changed, shown and taken away.
+//! Generic routes that create, read, update, list and delete the roles of an auth method.
 
 use super::{
     super::{
@@ -23,19 +23,19 @@ use std::{
     sync::{Mutex, PoisonError},
 };
 
-/// A role that is kept under its name.
+/// A role that is stored as one record under its name.
 pub trait MethodRole: Record + Clone + Default {
-    /// What bodies say of it.
+    /// The request fields.
     fn fields() -> Vec<Field>;
 
-    /// Takes over what a request says. Answers what its caller should know.
+    /// Stores what the request sets, and returns warnings.
     fn update(&mut self, fields: &Fields) -> Result<Vec<String>, Refusal>;
 
-    /// As a reading shows it.
+    /// The role as a read returns it.
     fn shown(&self) -> BTreeMap<&'static str, Value>;
 }
 
-/// At the paths of all, with and without a slash, and at that of one.
+/// Takes the list path without and with a trailing slash, then the path of one role.
 pub fn routes<R: MethodRole>([all, all_too, one]: [&'static str; 3]) -> Vec<(&'static str, At)> {
     use Action::{Delete, Info, List, Put};
     let of_all = || At::new("The names of all roles.").list(List, records::list::<R>);

@@ -1,16 +1,16 @@
 //! What all auth methods share. Each method is a crate of its own, `conclave-vault-auth-*`.
 //!
-//! | file         | idea                                                                    |
-//! |--------------|-------------------------------------------------------------------------|
-//! | `parameters` | what each method lets be said of the tokens that it gives               |
-//! | `networks`   | from which addresses somebody may come                                  |
-//! | `names`      | how users and roles are called                                          |
-//! | `records`    | the same found, made, changed, listed and taken away                    |
-//! | `standing`   | what a login was judged by, which has to stand when its token is made   |
-//! | `issue`      | the token of whoever logged in, the record of whoever failed to         |
-//! | `renewal`    | what a user or a role has to say when its tokens are renewed            |
-//! | `lockout`    | who fails too often is kept out for a while                             |
-//! | `method_roles` | role endpoints that several methods share                             |
+//! | module | purpose |
+//! |---|---|
+//! | `parameters` | the `token_*` settings of roles and users |
+//! | `networks` | CIDR restrictions |
+//! | `names` | the names of users and roles |
+//! | `records` | stores and lists users and roles |
+//! | `login_preconditions` | fails a login whose user or role changes before the token is issued |
+//! | `issue` | issues tokens and audits failed logins |
+//! | `renewal` | checks the user or role again when a token is renewed |
+//! | `lockout` | user lockout after failed logins |
+//! | `method_roles` | role endpoints that several methods share |
 
 mod issue;
 pub mod lockout;
@@ -31,22 +31,21 @@ use conclave_service::operations::OperationError;
 use conclave_types::credential;
 use std::collections::BTreeMap;
 
-/// Who proved to be somebody, in the words of a method.
+/// A successful authentication, as an auth method reports it.
 pub struct LoggedIn {
-    /// By which the method knows them, for good: a user's name, a role's id, a claim.
+    /// The name of the entity alias, which must be stable: a user name, a role ID or a claim.
     pub alias: String,
-    /// What the method says of that, for templates in policies.
+    /// The alias's metadata, for policy templates.
     pub alias_metadata: BTreeMap<String, String>,
-    /// The record of the method that decided: the name of a user or a role. While there is none any more, the token is not
-    /// renewed.
+    /// The name of the user or role that allowed the login. The token is renewable only while that exists.
     pub role: String,
-    /// What follows the mount's path in the name of the token's holder. Often nothing.
+    /// The part of the token's display name after the mount's path. Often empty.
     pub display_name: String,
-    /// What is said of the token.
+    /// The token's metadata.
     pub metadata: BTreeMap<String, String>,
-    /// What the role or the user says of its tokens.
+    /// The token settings of the role or user.
     pub parameters: TokenParameters,
-    /// The groups that the method says they are in, by the names that it gives these.
+    /// The user's groups, by the auth method's names for them.
     pub groups: Vec<String>,
 }
 
@@ -60,7 +59,8 @@ pub fn login_field(fields: &Fields, name: &'static str) -> Option<String> {
     Some(credential::trim(&value).to_owned())
 }
 
-/// The same refusal for those who change records, and know no dialect.
+/// Converts an error for use inside a change of records, where only the service layer's errors can be
+/// returned.
 pub fn within_change(refusal: Refusal) -> OperationError {
     match refusal {
         Refusal::Operation(error) => error,

@@ -1,11 +1,10 @@
-//! How users and roles are called.
+//! The names of users and roles, and of the records that store them.
 
 use super::super::{address::Address, errors::Refusal, paths::Rest};
 
-/// The longest name, in bytes.
 const NAME_BYTES_MAX: usize = 512;
 
-/// Whether a path can name a user or a role so: by letters, digits and `_`, and between them by `-` and `.`.
+/// Whether a name is valid: letters, digits and `_`, with `-` and `.` allowed except at the ends.
 pub fn is_name(name: &str) -> bool {
     let is_word = |character: char| character.is_ascii_alphanumeric() || character == '_';
     let is_inner = |character: char| is_word(character) || matches!(character, '-' | '.');
@@ -15,12 +14,12 @@ pub fn is_name(name: &str) -> bool {
         && name.chars().all(is_inner)
 }
 
-/// Under which name a record of a mount is kept.
+/// The registry name of a mount's record.
 pub fn record(address: &Address, name: &str) -> String {
     format!("{}/{name}", address.mounted.mount.accessor)
 }
 
-/// The name of a user or a role that a path has. Capitals make no difference.
+/// The user or role name in a path, in lowercase.
 pub fn named(name: &Rest) -> Result<String, Refusal> {
     let name = name.as_str().to_lowercase();
     Some(name)

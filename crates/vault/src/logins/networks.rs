@@ -1,4 +1,4 @@
-//! From which addresses somebody may come: single ones, or networks like `10.0.0.0/8`.
+//! CIDR restrictions: lists of single addresses and networks such as `10.0.0.0/8`.
 
 use super::super::{errors::Refusal, fields::Fields};
 use ipnet::IpNet;
@@ -7,7 +7,7 @@ use std::net::IpAddr;
 /// The most networks in one list.
 const COUNT_MAX: usize = 256;
 
-/// The networks that a field names.
+/// Parses a field that lists networks.
 pub fn read(fields: &Fields, name: &'static str) -> Result<Option<Vec<IpNet>>, Refusal> {
     let Some(texts) = fields.strings(name)? else {
         return Ok(None);
@@ -31,7 +31,7 @@ fn network(text: &str) -> Option<IpNet> {
     text.parse().ok().or_else(address)
 }
 
-/// As they are shown: a single address without a mask.
+/// Formats networks for a response. A single address has no prefix length.
 pub(crate) fn written(networks: &[IpNet]) -> Vec<String> {
     let written = networks.iter().map(|network| {
         if network.prefix_len() == network.max_prefix_len() {
@@ -43,13 +43,13 @@ pub(crate) fn written(networks: &[IpNet]) -> Vec<String> {
     written.collect()
 }
 
-/// Whether an address lies in one of them. Where there are none, it does.
+/// Whether an address is in one of the networks. An empty list allows every address.
 pub fn include(networks: &[IpNet], address: IpAddr) -> bool {
     let address = address.to_canonical();
     networks.is_empty() || networks.iter().any(|network| network.contains(&address))
 }
 
-/// Whether each of these lies in one of those. Where there are none of those, anything does.
+/// Whether each of `networks` is inside one of `whole`. An empty `whole` allows everything.
 pub fn are_within(networks: &[IpNet], whole: &[IpNet]) -> bool {
     let is_within = |network: &IpNet| whole.iter().any(|whole| whole.contains(network));
     whole.is_empty() || networks.iter().all(is_within)

@@ -19,38 +19,38 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// What a role or a user says of its tokens. It is part of their records: what a later build adds has a default.
+/// The token settings of a role or user. They are stored in its record, so fields added later need a default.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct TokenParameters {
-    /// Milliseconds that a token lives, and lives on when it is renewed; 0: nothing is said.
+    /// A token's TTL at creation and at each renewal. 0 means unset.
     pub ttl_ms: u64,
-    /// So many at most in all, as the role says it when the token is renewed; 0: nothing is said.
+    /// The maximum lifetime, read from the role again at each renewal. 0 means unset.
     pub max_ttl_ms: u64,
-    /// So many at most in all, as the role said it when the token was made; 0: nothing is said.
+    /// The maximum lifetime, fixed when the token is created. 0 means unset.
     pub explicit_max_ttl_ms: u64,
-    /// It can be renewed for ever, for so many each time; 0: it cannot.
+    /// The TTL of a periodic token, which can be renewed indefinitely. 0 means not periodic.
     pub period_ms: u64,
     pub policies: Vec<String>,
-    /// It does not have `default` unless `policies` names it.
+    /// Tokens get the `default` policy only if `policies` names it.
     pub no_default_policy: bool,
-    /// 0: they are not counted.
+    /// 0 means unlimited.
     pub num_uses: u32,
-    /// Whether it was said that they are service tokens. There are no others.
+    /// Whether `token_type` was set to `service`. All tokens are service tokens either way.
     pub is_service: bool,
     /// The role asks for batch tokens. It gets service tokens, and reads back what was written.
     pub wants_batch: bool,
     /// The custom metadata that a login sets on its entity alias, for policy templates.
     pub alias_metadata: BTreeMap<String, String>,
-    /// From where they can be used; none: from everywhere.
+    /// The networks from which tokens can be used. Empty means any.
     pub bound_cidrs: Vec<IpNet>,
-    /// They can be used only from where their holder logged in.
+    /// A token can be used only from the address that logged in.
     pub strictly_bind_ip: bool,
-    /// What was said by its former name, and is shown by that too.
+    /// The settings that were written under their deprecated names. Reads show those names too.
     pub former: BTreeSet<Former>,
 }
 
-/// The names that some parameters had before they began with `token_`. Each method knows some of them.
+/// The deprecated name of a token setting, without `token_`. Each auth method accepts some of these.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Former {
@@ -272,7 +272,7 @@ impl TokenParameters {
         Ok(())
     }
 
-    /// As a reading of the role or the user shows them, to be [flattened](https://serde.rs/attr-flatten.html) into it.
+    /// The settings as a read of the role or user returns them.
     pub fn shown(&self) -> BTreeMap<&'static str, Value> {
         let mut shown = SETTINGS.render(self);
         for former in &self.former {
@@ -285,7 +285,7 @@ impl TokenParameters {
     }
 }
 
-/// The longest name of a policy, in bytes, and the most of them.
+/// The maximum length of a policy name, and the maximum number of policies.
 const POLICY_BYTES_MAX: usize = 512;
 const POLICIES_MAX: usize = 256;
 
@@ -376,7 +376,7 @@ mod tests {
         assert_eq!(shows(&parameters, "token_policies"), Some(json!(["a"])));
         assert_eq!(shows(&parameters, "policies"), Some(json!(["a"])));
         assert_eq!(shows(&parameters, "ttl"), Some(json!(60)));
-        // This method does not know that one.
+        // This auth method does not accept that deprecated name.
         assert_eq!(shows(&parameters, "token_period"), Some(json!(0)));
         updated(&mut parameters, r#"{"token_policies":["b"]}"#).unwrap();
         assert_eq!(shows(&parameters, "policies"), None);

@@ -1,4 +1,4 @@
-//! The users or roles of a mount: found, made, changed, listed and taken away.
+//! Reads, writes, lists and deletes the users or roles of a mount.
 
 use super::{
     super::{
@@ -21,7 +21,7 @@ use futures::future::BoxFuture;
 use std::sync::Arc;
 use tokio::time::Instant;
 
-/// Whether there is the record that a path names: the part after the first one, as in `users/alice`.
+/// The existence check for a record that the second segment of a path names, as in `users/alice`.
 pub fn is_there<'a, R: Record>(
     edge: &'a Edge,
     way: &'a Way,
@@ -43,7 +43,7 @@ pub fn is_there<'a, R: Record>(
     })
 }
 
-/// The record of this name, once it is recorded that somebody looks at it.
+/// Audits the lookup and reads a record.
 pub async fn look<R: Record>(call: &Call, name: &str) -> Result<Arc<R>, Refusal> {
     let name = record(&call.address, name);
     call.look(&format!("{} {name}", R::KIND)).await?;
@@ -52,22 +52,21 @@ pub async fn look<R: Record>(call: &Call, name: &str) -> Result<Arc<R>, Refusal>
     seen.map_err(OperationError::from)?.record.ok_or(Refusal::Nothing)
 }
 
-/// Makes the record of this name, or changes it. `change` is given the present one, and asked again where somebody else
-/// changed that meanwhile.
+/// Creates or updates a record. `change` is given the current one, and runs again after a concurrent write.
 pub async fn change<R: Record>(
     call: &Call,
     name: &str,
     change: impl Fn(Option<&R>) -> Result<R, Refusal> + Send + Sync,
 ) -> Result<(), Refusal> {
     let change = |present: Result<Option<Arc<R>>, _>| {
-        // What does not open any more can be written anew.
+        // A corrupt record can be overwritten.
         let present = present.ok().flatten();
         change(present.as_deref()).map(Some).map_err(within_change)
     };
     write(call, name, &change).await
 }
 
-/// Takes the record of this name away, if there is one.
+/// Deletes a record, if it exists.
 pub async fn delete<R: Record>(call: &Call, name: &str) -> Result<Answer, Refusal> {
     write::<R>(call, name, &|_| Ok(None)).await?;
     Ok(envelope::done(&call.caller, &[]))
@@ -79,7 +78,7 @@ async fn write<R: Record>(call: &Call, name: &str, change: &ChangeRecord<'_, R>)
     Ok(changing.await?)
 }
 
-/// The names of all records of a kind that belong to a mount, in order.
+/// Lists the names of a mount's records of one kind.
 pub async fn list<R: Record>(call: Call) -> Result<Answer, Refusal> {
     call.look(&format!("all {}s", R::KIND)).await?;
     let (mount, registry) = (

@@ -1,4 +1,5 @@
-//! What a user or a role has to say when a token is renewed that was made by it: it may have changed since, or be gone.
+//! Checks a token's user or role when the token is renewed. It may have been changed or deleted since the
+//! login.
 
 use super::{TokenParameters, issue::policies, standing};
 use crate::{backend::Backends, tokens::Terms};
@@ -18,7 +19,7 @@ use tokio::time::Instant;
 #[derive(Clone, Copy)]
 pub struct Renewal<'a> {
     pub edge: &'a Edge,
-    /// Where the token's namespace is stored.
+    /// The storage path of the token's namespace.
     pub home: &'a NamespacePath,
     pub token: &'a Token,
     /// The user or role that issued the token.
@@ -42,8 +43,9 @@ impl<'a> Renewal<'a> {
     }
 }
 
-/// The limits that a user or role now sets for one of its tokens, without those of the mount. `None`: that is gone, or a
-/// user who has other policies now, and the token is not renewed.
+/// The limits that a user or role currently sets for one of its tokens, without those of the mount. `None`
+/// forbids the renewal: the record was deleted, or its policies changed and the method requires the same
+/// ones.
 pub async fn renewed_by(backends: Backends, renewal: Renewal<'_>) -> Result<Option<Terms>, OperationError> {
     let Renewal { token, role, .. } = renewal;
     let method = backends
@@ -51,7 +53,8 @@ pub async fn renewed_by(backends: Backends, renewal: Renewal<'_>) -> Result<Opti
         .and_then(|backend| backend.auth);
     let parameters = match method {
         Some(method) => (method.renew)(renewal).await?,
-        // Made by a later build: what was said when it was made still holds.
+        // A newer release issued the token with a method that this node does not have. Its original limits
+        // still apply.
         None => Some(TokenParameters {
             ttl_ms: token.ttl_ms,
             max_ttl_ms: token.max_ms,
@@ -59,7 +62,7 @@ pub async fn renewed_by(backends: Backends, renewal: Renewal<'_>) -> Result<Opti
             ..TokenParameters::default()
         }),
     };
-    // Whoever lost a right by an administrator's hand does not keep it by renewing.
+    // A user must not keep a removed policy by renewing.
     let gives_the_same = |parameters: &TokenParameters| {
         !method.is_some_and(|method| method.renewal_requires_same_policies)
             || policies(parameters).is_ok_and(|policies| policies == token.policies)

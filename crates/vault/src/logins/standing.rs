@@ -1,5 +1,5 @@
-//! What a login was judged by has to stand when its token is made: the user or the role, and what was presented. That may be
-//! changed at another node meanwhile.
+//! The preconditions of a login. The user or role must be unchanged, and the presented credential still
+//! valid, when the token is issued. Another node may change them concurrently.
 
 use conclave_api::Edge;
 use conclave_catalog::registry::{Record, Seen};
@@ -14,7 +14,7 @@ use std::sync::{
 };
 use tokio::time::Instant;
 
-/// A record by which somebody may log in, as it was found.
+/// The user or role record that a login is based on.
 pub struct Found<R> {
     /// Its name in the registry.
     name: String,
@@ -22,7 +22,7 @@ pub struct Found<R> {
     unchanged: Precondition,
 }
 
-/// Finds the record of this name. That there is none is said only after asking the others.
+/// Finds a record. It reports a missing one only after a read barrier.
 pub async fn find<R: Record>(
     edge: &Edge,
     home: &NamespacePath,
@@ -35,7 +35,7 @@ pub async fn find<R: Record>(
     }
 }
 
-/// The same as of now: all that was committed before counts.
+/// Finds a record after a read barrier.
 pub async fn find_now<R: Record>(
     edge: &Edge,
     home: &NamespacePath,
@@ -66,12 +66,12 @@ async fn look<R: Record>(
 #[derive(Clone, Copy)]
 pub struct Presented {
     pub lease: LeaseId,
-    /// Whether its uses are counted: the login spends one.
+    /// Whether the lease has limited uses, so that the login spends one.
     pub is_counted: bool,
 }
 
 impl<R: Record + PartialEq> Found<R> {
-    /// The basis of a call that makes the token.
+    /// The preconditions for the command that issues the token.
     pub fn basis(self, edge: &Arc<Edge>, home: &NamespacePath, presented: Option<Presented>) -> Basis {
         let living = presented.map(|Presented { lease, .. }| Precondition::Living { lease });
         let by = living.into_iter().chain([self.unchanged]).collect();
@@ -98,7 +98,7 @@ struct Standing<R> {
     home: NamespacePath,
     found: Found<R>,
     presented: Option<Presented>,
-    /// That may have been the last one, and the login goes on.
+    /// The login has spent a use. It continues even if that was the last one.
     is_use_spent: AtomicBool,
 }
 
@@ -124,7 +124,7 @@ impl<R: Record + PartialEq> Judge for Standing<R> {
                 by.insert(0, Precondition::Living { lease });
             }
             if is_there && !is_same && lives {
-                // That is nobody's fault: the same login may be right by what it says now.
+                // This is not a denial: a retry may succeed with the changed record.
                 return Err(Unjudged::Changed);
             }
             let is_allowed = is_same && lives;
@@ -137,7 +137,7 @@ impl<R: Record + PartialEq> Judge for Standing<R> {
     }
 }
 
-/// Why a login cannot be judged again.
+/// Converts an error that occurred while authorizing a login again.
 pub fn unjudged(error: OperationError) -> Unjudged {
     match error {
         OperationError::Sealed { reason } => reason.into(),

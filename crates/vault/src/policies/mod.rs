@@ -1,5 +1,5 @@
-//! Policies, as administrators see and change them, at today's path and at the former one. The text of each reads back as
-//! it came.
+//! The routes for ACL policies, at `sys/policies/acl` and at the legacy path `sys/policy`. A policy's text
+//! reads back exactly as it was written.
 
 mod rights;
 mod stored;
@@ -29,7 +29,7 @@ use std::sync::Arc;
 use stored::{DEFAULT, Kept, RESPONSE_WRAPPING, Stored};
 use wanted::Wanted;
 
-/// Their paths.
+/// The routes, which the `sys/` backend serves.
 pub fn routes() -> Vec<(&'static str, At)> {
     use Action::{Delete, Info, List, Put};
     const ALL: &str = "The names of all policies.";
@@ -63,15 +63,14 @@ pub fn routes() -> Vec<(&'static str, At)> {
     ]
 }
 
-/// The longest name, in bytes.
 const NAME_BYTES_MAX: usize = 512;
 
-/// By which path policies are asked for.
+/// The path through which policies are accessed.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Route {
     /// `sys/policies/acl`.
     Present,
-    /// `sys/policy`. It calls a policy's text by another name, and says everything twice.
+    /// `sys/policy`. It calls the text `rules`, and repeats `data` at the top level of responses.
     Former,
 }
 
@@ -83,7 +82,7 @@ pub(super) async fn list_as_before(call: Call) -> Result<Answer, Refusal> {
     Route::Former.list(&call, "").await
 }
 
-/// Those whose names begin with a folder's.
+/// Lists the policies whose names start with a directory.
 pub(super) async fn list_from(call: Call, path: Rest) -> Result<Answer, Refusal> {
     let folder = format!("{}/", path.as_str().trim_end_matches('/'));
     Route::Present.list(&call, &folder).await
@@ -110,7 +109,7 @@ pub(super) async fn write_as_before(call: Call, path: Rest, body: Body) -> Resul
     Route::Former.write(&call, path.as_str(), &body).await
 }
 
-/// Replaces only what is given.
+/// Changes only the fields that the request sets.
 pub(super) async fn patch(call: Call, path: Rest, body: Body) -> Result<Answer, Refusal> {
     let mut warnings = Vec::new();
     let name = name_to_write(path.as_str(), &mut warnings)?;
@@ -193,7 +192,7 @@ impl Route {
         }
         let wanted = Wanted::read(&fields, text)?;
         store(call, &name, &|present| wanted.made(present)).await?;
-        // Where nothing else is to be said, clients expect no body.
+        // Clients expect a 204, so unknown fields are reported only if there are other warnings.
         if !warnings.is_empty() {
             warnings.extend(fields.unknown(&wanted::KNOWN));
         }
@@ -217,7 +216,7 @@ async fn store(
     let (operations, home) = (&call.edge.operations, call.home());
     let is_upgrading = call.edge.cluster.view().meta().rules_version < CHECKED_RETENTION;
     let change = |present: Result<Option<Arc<Stored>>, DamagedRecord>| {
-        // What does not open any more can be written anew.
+        // A corrupt record can be overwritten.
         let present = present.ok().flatten();
         let present = present.as_ref().or(built_in.as_ref());
         let kept = make(present.map(|present| present.kept()))?;
@@ -232,7 +231,7 @@ async fn store(
         .await
 }
 
-/// Names have no capitals, and no space around them. Who may do what is decided by the name that is meant.
+/// Lowercases and trims a policy name. Requests are authorized for this normalized name.
 pub(super) fn cleaned(name: &str) -> String {
     name.to_lowercase().trim().to_owned()
 }
@@ -256,7 +255,7 @@ fn name_to_write(said: &str, warnings: &mut Vec<String>) -> Result<String, Refus
     Ok(name)
 }
 
-/// A policy, as it is shown.
+/// A policy as a read returns it.
 #[derive(Serialize)]
 struct Shown<'a> {
     allow_slashes_in_identity_templates: bool,

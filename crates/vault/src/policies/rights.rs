@@ -1,4 +1,4 @@
-//! What a token may do: its own policies, with those of who holds it and of their groups.
+//! Builds and caches a token's ACL from its own policies and those of its entity and groups.
 
 use super::{
     super::identity::Known,
@@ -13,14 +13,16 @@ use conclave_vault_policy::{Acl, Identity};
 use std::sync::Arc;
 use tokio::time::Instant;
 
-/// With more policies than this a token is judged by whether any changed, not by whether its own did.
+/// Above this many policies, a request has one precondition on all policies instead of one for each of its
+/// own.
 const JUDGED_ONE_BY_ONE_MAX: usize = 32;
 /// Estimated memory of one compiled rule, without its path and parameters.
 const RULE_BYTES: usize = 256;
 /// An upper estimate of how much longer a policy's text gets when its templates are filled in.
 const TEMPLATE_GROWTH: usize = 16;
 
-/// What a token of this namespace may do, and by what that was judged. `root` does not count here.
+/// Returns a token's ACL, and preconditions on the records that it was built from. The caller must handle
+/// `root` itself.
 pub async fn rights(
     edge: &Edge,
     namespace: &Namespace,

@@ -1,6 +1,6 @@
-//! How policies are kept.
+//! The stored form of policies, and the built-in ones.
 //!
-//! `default` and `response-wrapping` are there from the start; the first can be replaced. `root` has no text.
+//! `default` and `response-wrapping` are built in, and `default` can be overwritten. `root` has no text.
 
 use conclave_api::Edge;
 use conclave_catalog::registry::{Record, Records};
@@ -18,35 +18,35 @@ use std::{
 use tokio::time::Instant;
 use zeroize::Zeroizing;
 
-/// It allows everything, and no other counts beside it.
+/// The policy that allows everything. A token that has it has no other.
 pub const ROOT: &str = "root";
-/// What tokens have unless somebody says otherwise.
+/// The policy that tokens get unless it is turned off.
 pub(super) const DEFAULT: &str = "default";
-/// What wrapped answers are fetched with.
+/// The policy of wrapping tokens.
 pub(super) const RESPONSE_WRAPPING: &str = "response-wrapping";
 
-/// A policy as it is kept. What a later build adds to it has a default.
+/// The stored fields of a policy. Fields added later need a default.
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub(super) struct Kept {
     pub(super) text: String,
-    /// Counts its writes.
+    /// The number of writes.
     pub(super) version: i64,
     pub(super) cas_required: bool,
-    /// What the names of who asks may have in them where they are filled into paths.
+    /// Whether values substituted into templated paths may contain slashes, and wildcards.
     pub(super) allows_slashes: bool,
     pub(super) allows_wildcards: bool,
-    /// By the clocks of nodes, in milliseconds since 1970; `None`: it was never written.
+    /// Unix time by a node's clock. `None` for a built-in policy that was never written.
     pub(super) modified_ms: Option<u64>,
-    /// From when on it counts as deleted.
+    /// From this time on, the policy counts as deleted.
     pub(super) expires_ms: Option<u64>,
 }
 
-/// A policy that lies in the registry, or is there from the start.
+/// A stored or built-in policy, with its parsed form.
 pub(super) struct Stored {
     /// Unique in this process. It identifies this version of the policy in cache keys.
     pub(super) instance: u64,
     kept: Kept,
-    /// Read once it is judged by. `None` within: only a later build understands it.
+    /// Parsed on first use. It holds `None` if only a newer release can parse the text.
     policy: OnceLock<Option<Policy>>,
 }
 
@@ -93,7 +93,7 @@ impl Stored {
     }
 }
 
-/// A policy that is there from the start.
+/// Returns the built-in policy of this name, if any.
 pub(super) fn built_in(name: &str) -> Option<Arc<Stored>> {
     static DEFAULT_POLICY: OnceLock<Arc<Stored>> = OnceLock::new();
     static RESPONSE_WRAPPING_POLICY: OnceLock<Arc<Stored>> = OnceLock::new();
@@ -113,7 +113,7 @@ pub(super) fn built_in(name: &str) -> Option<Arc<Stored>> {
     Some(policy.get_or_init(make).clone())
 }
 
-/// A policy that has a text, unless its time is over by now.
+/// Finds an unexpired policy. `root` is never found, because it has no text.
 pub(super) fn find(
     records: &Records,
     name: &str,
@@ -122,7 +122,7 @@ pub(super) fn find(
     Ok(in_force(records.get::<Stored>(name)?, name, now_ms))
 }
 
-/// What counts for a name: the policy that lies there, until its end, or else the one that is there from the start.
+/// The policy in effect for a name: the stored one until it expires, and otherwise the built-in one.
 pub(super) fn in_force(stored: Option<Arc<Stored>>, name: &str, now_ms: u64) -> Option<Arc<Stored>> {
     let lives = |stored: &Arc<Stored>| {
         stored
@@ -133,7 +133,7 @@ pub(super) fn in_force(stored: Option<Arc<Stored>>, name: &str, now_ms: u64) -> 
     stored.filter(lives).or_else(|| built_in(name))
 }
 
-/// The names of all that can be given to tokens, but `root`.
+/// The sorted names of all policies that can be assigned, except `root`.
 pub(super) fn names(records: &Records, now_ms: u64) -> Vec<String> {
     let mut names = records.names::<Stored>();
     names.retain(|name| !matches!(find(records, name, now_ms), Ok(None)));
@@ -143,7 +143,7 @@ pub(super) fn names(records: &Records, now_ms: u64) -> Vec<String> {
     names
 }
 
-/// Those of these names that no policy has. `root` has no text, and is none of them.
+/// Returns those of `names` for which no policy exists. `root` always exists.
 pub async fn missing(
     edge: &Edge,
     namespace: &NamespacePath,
@@ -156,12 +156,12 @@ pub async fn missing(
     Ok(names.iter().filter(is_missing).cloned().collect())
 }
 
-/// By which time a policy has ended: the leader's, which all nodes know, where this one's clock is behind it.
+/// The time by which policies expire: this node's clock, or the state time if that is later.
 pub fn present_ms(edge: &Edge) -> u64 {
     now_ms().max(edge.cluster.view().time_ms())
 }
 
-/// By this node's clock, in milliseconds since 1970: so callers mean the end that they give a policy.
+/// Unix time by this node's clock. The expiry that a caller gives a policy is relative to it.
 pub(super) fn now_ms() -> u64 {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     u64::try_from(now.as_millis()).unwrap_or(u64::MAX)

@@ -1,4 +1,4 @@
-//! What a request wants of a policy, and what becomes of the present one.
+//! Parses a request to write or patch a policy, and applies it to the stored one.
 
 use super::{
     super::{
@@ -15,7 +15,7 @@ use conclave_vault_policy::Policy;
 use jiff::Timestamp;
 use zeroize::Zeroizing;
 
-/// The fields that have a meaning.
+/// The fields that do not cause an "unrecognized parameters" warning.
 pub(super) const KNOWN: [&str; 9] = [
     "name",
     "policy",
@@ -27,7 +27,7 @@ pub(super) const KNOWN: [&str; 9] = [
     ALLOWS_SLASHES,
     ALLOWS_WILDCARDS,
 ];
-/// The same, for whoever asks.
+/// The fields that the routes declare.
 pub(super) const FIELDS: [Field; 8] = [
     field(
         "policy",
@@ -65,10 +65,10 @@ const CAS_REQUIRED: &str = "cas_required";
 const ALLOWS_SLASHES: &str = "allow_slashes_in_identity_templates";
 const ALLOWS_WILDCARDS: &str = "allow_wildcards_in_identity_templates";
 
-/// What stands for "there is none yet".
+/// The `cas` value that requires that the policy does not exist.
 const NONE_YET: i64 = -1;
 
-/// What is said of a policy. `None`: nothing.
+/// A request to write or patch a policy. `None` means that a field is not set.
 pub(super) struct Wanted {
     text: Option<String>,
     cas: Option<i64>,
@@ -79,7 +79,7 @@ pub(super) struct Wanted {
 }
 
 impl Wanted {
-    /// Reads what is said beside the text, and checks that.
+    /// Parses the other fields, and checks that `text` is a valid policy.
     pub(super) fn read(fields: &Fields, text: Option<Zeroizing<String>>) -> Result<Self, Refusal> {
         let text = text.map(|text| plain(&text)).transpose()?;
         if let Some(text) = &text {
@@ -95,7 +95,7 @@ impl Wanted {
         })
     }
 
-    /// A new one in the place of what is there: what is not said is not so.
+    /// Replaces the policy. Fields that are not set get their defaults.
     pub(super) fn made(&self, present: Option<&Kept>) -> Result<Kept, OperationError> {
         let kept = self.said_of(&Kept::default(), present.map_or(0, |present| present.version));
         let is_required = kept.cas_required || present.is_some_and(|present| present.cas_required);
@@ -106,7 +106,7 @@ impl Wanted {
         }
     }
 
-    /// What is there, but for what is said.
+    /// Patches the policy. Fields that are not set keep their values.
     pub(super) fn patched(&self, present: &Kept) -> Result<Kept, OperationError> {
         if let Some(cas) = self.cas {
             self.check(cas, Some(present))?;
@@ -138,7 +138,7 @@ impl Wanted {
     }
 }
 
-/// The text, which may come in base64.
+/// Returns a policy's text, decoding it if it is base64.
 pub fn plain(text: &str) -> Result<String, Refusal> {
     let encoded: Zeroizing<String> = text
         .chars()
@@ -153,7 +153,7 @@ pub fn plain(text: &str) -> Result<String, Refusal> {
     }
 }
 
-/// When it ends, by a time or after a duration.
+/// The expiry, from `expiration` or `ttl`.
 fn end(fields: &Fields) -> Result<Option<u64>, Refusal> {
     let now_ms = now_ms();
     let ends_ms = match (fields.string(EXPIRATION)?, fields.duration(TTL)?) {
@@ -180,7 +180,7 @@ fn end(fields: &Fields) -> Result<Option<u64>, Refusal> {
     Ok(Some(ends_ms))
 }
 
-/// Times before 1970 are as long ago as that.
+/// Parses RFC 3339 or Unix seconds. Times before 1970 become 0.
 fn time_ms(text: &str) -> Option<u64> {
     let time = match text.parse::<i64>() {
         Ok(seconds) => Timestamp::from_second(seconds).ok()?,
@@ -256,7 +256,7 @@ mod tests {
             made(r#"{"cas_required":true}"#, None),
             Err(OperationError::CheckAndSetRequired)
         ));
-        // A patch is made of what is there, which it has seen.
+        // A patch builds on the current version, so it needs no `cas`.
         assert!(wanted("{}").unwrap().patched(&strict).unwrap().cas_required);
     }
 

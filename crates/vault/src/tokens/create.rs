@@ -1,5 +1,5 @@
-//! Making tokens: `create` makes one that dies with whose it is, `create-orphan` one of its own, `create/ROLE` one as a role
-//! says it.
+//! The handlers that create tokens: a child (`create`), an orphan (`create-orphan`) or one from a role
+//! (`create/ROLE`).
 
 use super::{
     MountTtls,
@@ -87,7 +87,7 @@ async fn create(call: &Call, body: &Body, way: Way) -> Result<Answer, Refusal> {
         .grant_indexed(caller, Action::Grant, (home, &subgroup), names, new, deadline)
         .await?;
     let token = &granted.lease;
-    // It is made, whatever becomes of this question.
+    // The token exists already, so a failure here only loses a warning.
     let missing = registered::missing(edge, home, &token.content.policies, deadline).await;
     let missing = missing.unwrap_or_default();
     warnings.extend(

@@ -1,39 +1,38 @@
-//! How long tokens live: what was asked for, within what the system and the token itself allow.
+//! Computes a token's TTL from the requested one and the limits of the token, its role and its mount.
 
 use super::{super::times, MountTtls};
 use std::time::Duration;
 
-/// What was said of a token's lifetime. Zero is nothing.
+/// The settings that determine a token's lifetime. Zero means unset.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub struct Terms {
-    /// How long it lives.
     pub(crate) ttl: Duration,
-    /// It lives so long after each renewal, as often as it is renewed.
+    /// The TTL of a periodic token after each renewal. It can be renewed indefinitely.
     pub(crate) period: Duration,
-    /// But never longer than this in all.
+    /// The maximum lifetime, even of a periodic token.
     pub(crate) explicit_max: Duration,
-    /// The same of one without a period: what its role allows.
+    /// The role's maximum lifetime for a token without a period.
     pub max: Duration,
     /// The limits of the mount that issues it.
     pub mount: MountTtls,
 }
 
-/// A lifetime, and what whoever asked for another should know.
+/// A computed lifetime, with warnings if it was capped.
 #[derive(PartialEq, Eq, Debug)]
 pub(crate) struct Lifetime {
-    /// `None`: it does not end.
+    /// `None` if the token does not expire.
     pub(crate) ttl: Option<Duration>,
-    /// How long after it was made its end can lie. `None`: as long as it is renewed.
+    /// The latest possible expiry, measured from creation. `None` if renewals are unlimited.
     pub(crate) last: Option<Duration>,
     pub(crate) warnings: Vec<String>,
 }
 
-/// No renewal can help a token any more.
+/// The token has reached its maximum TTL and cannot be renewed.
 #[derive(PartialEq, Eq, Debug)]
 pub(super) struct PastMax;
 
 impl Terms {
-    /// The lifetime of a new token. Only root's needs no end.
+    /// The lifetime of a new token. Only a root token can have no expiry.
     pub(crate) fn of_new(&self, is_root: bool) -> Lifetime {
         let has_no_end = is_root && self.ttl.is_zero() && self.period.is_zero();
         if has_no_end && self.explicit_max.is_zero() {
@@ -53,7 +52,7 @@ impl Terms {
         }
     }
 
-    /// How long a token of this age lives on when it is renewed; `increment` is what was asked for.
+    /// The lifetime after a renewal at this `age`. `increment` is the requested TTL.
     pub(super) fn renewed(&self, increment: Duration, age: Duration) -> Result<Lifetime, PastMax> {
         let wanted = if increment.is_zero() { self.ttl } else { increment };
         let mut warnings = Vec::new();
@@ -73,7 +72,7 @@ impl Terms {
         }
     }
 
-    /// The shortest of all that is said to be the longest.
+    /// The effective maximum TTL: the lowest of the limits that are set.
     pub fn max(&self) -> Duration {
         let said = [self.explicit_max, self.max]
             .into_iter()
@@ -81,7 +80,7 @@ impl Terms {
         said.fold(self.mount.max, Duration::min)
     }
 
-    /// `None`: there is no time left.
+    /// Caps a requested TTL. Returns `None` if no time is left.
     fn within(&self, wanted: Duration, age: Duration, warnings: &mut Vec<String>) -> Option<Duration> {
         let max = self.max();
         let mut ttl = match wanted {
@@ -114,7 +113,7 @@ impl Terms {
     }
 }
 
-/// A duration without parts that are nothing: `768h`, `1m30s`.
+/// Formats a duration without trailing zero units: `768h`, `1m30s`.
 fn said(duration: Duration) -> String {
     let mut text = times::written(duration);
     if text.ends_with("m0s") {
@@ -148,13 +147,13 @@ mod tests {
             (terms(9_999, 0, 0), false, Some(768), Some(768), 1),
             (terms(2, 0, 1), false, Some(1), Some(1), 1),
             (terms(0, 0, 1), false, Some(1), Some(1), 1),
-            // Periodic ones live on, unless there is an explicit maximum.
+            // Periodic tokens have no maximum, unless it is explicit.
             (terms(0, 24, 0), false, Some(24), None, 0),
             (terms(1, 24, 0), false, Some(24), None, 0),
             (terms(0, 9_999, 0), false, Some(768), None, 1),
             (terms(0, 24, 48), false, Some(24), Some(48), 0),
             (terms(0, 24, 12), false, Some(12), Some(12), 1),
-            // Root has no end by itself.
+            // A root token does not expire by default.
             (terms(0, 0, 0), true, None, None, 0),
             (terms(1, 0, 0), true, Some(1), Some(768), 0),
             (terms(0, 0, 5), true, Some(5), Some(5), 0),
@@ -226,7 +225,7 @@ mod tests {
         assert_eq!(renewed(terms(2, 0, 0), 5, 766), Ok((2, 1)));
         assert_eq!(renewed(terms(2, 0, 0), 5, 768), Err(PastMax));
         assert_eq!(renewed(terms(2, 0, 4), 5, 1), Ok((3, 1)));
-        // What is asked for does not change a period.
+        // The increment does not change a period.
         assert_eq!(renewed(terms(0, 24, 0), 5, 9_000), Ok((24, 0)));
         assert_eq!(renewed(terms(0, 24, 48), 5, 40), Ok((8, 1)));
     }

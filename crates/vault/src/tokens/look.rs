@@ -1,4 +1,5 @@
-//! Looking at tokens. What is said of the own one leaves no record: clients ask for it before every call.
+//! The handlers that look up and list tokens. A lookup of the caller's own token is not audited, because
+//! clients do one before every call.
 
 use super::{
     super::{
@@ -23,7 +24,7 @@ use conclave_service::{
 use hyper::HeaderMap;
 use zeroize::Zeroizing;
 
-/// What is said of the token that is presented.
+/// `lookup-self`.
 pub(crate) async fn own(call: Call, headers: HeaderMap) -> Result<Answer, Refusal> {
     let presented = holder::token(&headers).unwrap_or_default();
     let presented = str::from_utf8(presented).unwrap_or_default();
@@ -36,7 +37,7 @@ pub(crate) async fn own(call: Call, headers: HeaderMap) -> Result<Answer, Refusa
     .await
 }
 
-/// What is said of a token that the body names; of the own one where it names none.
+/// `lookup`, for the token in the body, or the caller's own if the body names none.
 pub(crate) async fn by_token(call: Call, headers: HeaderMap, body: Body) -> Result<Answer, Refusal> {
     let token = named(&Fields::read(&body)?, "token")?;
     look_up(call, headers, token).await
@@ -66,7 +67,7 @@ async fn look_up(
     show(&call, Some(&found.description()), &address.namespace, &token).await
 }
 
-/// The same by an accessor, which does not tell what its holder presents.
+/// `lookup-accessor`. The response does not include the token itself.
 pub(crate) async fn by_accessor(call: Call, body: Body) -> Result<Answer, Refusal> {
     let accessor = required(&Fields::read(&body)?, "accessor", "missing accessor")?;
     let found = AnyToken::find(&call.edge, &call.address, By::Handle(&accessor)).await?;
@@ -118,7 +119,7 @@ pub(crate) async fn accessors(call: Call) -> Result<Answer, Refusal> {
     listing::answer_as_they_are(&call, page.handles)
 }
 
-/// There is nothing to tidy.
+/// Does nothing, because expired tokens are removed automatically.
 pub(super) async fn tidy(call: Call) -> Answer {
     envelope::accepted(
         &call.caller,

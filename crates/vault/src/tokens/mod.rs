@@ -1,20 +1,16 @@
-//! Tokens: made, looked at, renewed and revoked. Each is a [lease](conclave_service::leases).
+//! The token auth method: creates, looks up, renews and revokes tokens. Each token is a
+//! [lease](conclave_service::leases).
 //!
-//! | file       | idea                                                         |
-//! |------------|---------------------------------------------------------------|
-//! | `token`    | how one is shown                                              |
-//! | `policies` | which policies a new one has                                  |
-//! | `lifetime` | how long one lives                                            |
-//! | `mount_ttls` | the TTL limits of an auth mount                             |
-//! | `create`   | making one                                                    |
-//! | `new_token`| what one is to be, of what is said of it                      |
-//! | `role`     | by what one may be made                                       |
-//! | `roles`    | making such roles, showing and deleting them                  |
-//! | `named`    | which one a request means                                     |
-//! | `any_token` | a service token or a wrapping token                          |
-//! | `look`     | what is said of one, and which there are                      |
-//! | `renew`    | a later end                                                   |
-//! | `revoke`   | an end at once, with all that hang on it                      |
+//! | module | purpose |
+//! |---|---|
+//! | `create`, `lookup`, `renew`, `revoke` | the handlers |
+//! | `new_token` | builds a token from a create request |
+//! | `policies` | the policies of a new token |
+//! | `lifetime`, `mount_ttls` | TTLs, and the limits of an auth mount |
+//! | `role`, `roles` | token roles and their handlers |
+//! | `named` | the token or accessor that a request names |
+//! | `any_token` | a service token or a wrapping token |
+//! | `views` | tokens in responses |
 
 mod any_token;
 pub(super) mod create;

@@ -1,4 +1,4 @@
-//! Which token a request means: by what its holder presents, or by its accessor.
+//! Finds the token that a request names, by the token itself or by its accessor.
 
 use super::super::{
     address::Address,
@@ -9,12 +9,12 @@ use conclave_api::Edge;
 use conclave_service::leases::{By, Lease, Token};
 use zeroize::Zeroizing;
 
-/// What a request says of it, in the field that has this name. `None`: nothing.
+/// Reads the token or accessor in a field. An empty one counts as missing.
 pub(super) fn named(fields: &Fields, field: &'static str) -> Result<Option<Zeroizing<String>>, Refusal> {
     Ok(fields.string(field)?.filter(|said| !said.is_empty()))
 }
 
-/// As [`named`], where one has to be named.
+/// Like [`named`], but fails with the message `missing`.
 pub(super) fn required(
     fields: &Fields,
     field: &'static str,
@@ -24,7 +24,7 @@ pub(super) fn required(
     named.ok_or_else(|| invalid(missing))
 }
 
-/// The token of the request's namespace that this finds, as it is now.
+/// Finds a token in the request's namespace, after a read barrier.
 pub(super) async fn find(
     edge: &Edge,
     address: &Address,

@@ -1,4 +1,4 @@
-//! What a request says of a new token, and what it is to be then: within what its maker's token allows, and its role.
+//! Builds a new token from a create request, within the limits of the creating token and the role.
 
 use super::{
     super::{
@@ -17,18 +17,18 @@ use conclave_cluster::model::{LeaseId, LeaseRecord};
 use conclave_service::leases::{NewLease, Role, Token};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-/// The most bytes of what is said of a token, in its name and its metadata.
+/// The maximum total size of a token's metadata.
 const SAID_BYTES_MAX: usize = 16 * 1024;
 
-/// By which way a token is made.
+/// The route, role and namespace through which a token is created.
 #[derive(Default)]
 pub(super) struct Way {
     pub(super) path: String,
     pub(super) is_orphan: bool,
     pub(super) role: Option<(Role, Arc<TokenRole>)>,
-    /// On what tokens hang that hang on no other.
+    /// The parent lease of orphan tokens.
     pub(super) anchor: Option<LeaseId>,
-    /// Whether its maker's token is of a namespace above: then that one's policies are others.
+    /// Whether the creating token is from an ancestor namespace, where policy names mean different policies.
     pub(super) comes_from_above: bool,
     /// The limits of the namespace's token mount.
     pub(super) mount_ttls: MountTtls,
@@ -44,7 +44,7 @@ impl Way {
     }
 }
 
-/// What is said of a new token.
+/// The fields of a create request.
 pub(super) const FIELDS: [Field; 15] = [
     field("display_name", Kind::Text, "What records call its holder."),
     field(
@@ -92,7 +92,7 @@ pub(super) const FIELDS: [Field; 15] = [
     .rejected_by_handler(),
 ];
 
-/// The token that a request asks for, and what its maker should know.
+/// Returns the requested token and warnings.
 pub(super) fn new_token(
     fields: &Fields,
     bearer: &Bearer,
@@ -100,7 +100,7 @@ pub(super) fn new_token(
 ) -> Result<(NewLease<Token>, Vec<String>), Refusal> {
     let maker = bearer.token.as_ref();
     if maker.is_some_and(|maker| maker.uses_left.is_some()) {
-        // It could have more done than it may do itself.
+        // Children would let it make more requests than it has uses.
         return Err(invalid("restricted use token cannot generate child tokens"));
     }
     let role = way.role.as_ref().map(|(_, role)| &**role);
@@ -139,7 +139,7 @@ pub(super) fn new_token(
         return Err(invalid("a token can hang on at most 32 others; make an orphan"));
     }
     let bound_to = match (role, parent) {
-        // What has no end can be used from everywhere.
+        // A token that does not expire is not bound to CIDRs.
         _ if lifetime.ttl.is_none() => Vec::new(),
         (Some(role), _) => role.parameters.bound_cidrs.clone(),
         (None, Some(parent)) => parent.content.bound_to.clone(),
@@ -168,7 +168,7 @@ pub(super) fn new_token(
         renewal_ttl_ms: None,
         bound_to,
         role: way.role.map(|(kept, _)| kept),
-        // Whoever has sudo may hand out limits as well.
+        // A child shares its creator's rate limits, unless the creator has `sudo`.
         account: maker.filter(|_| !bearer.has_sudo).map(|maker| maker.account()),
     };
     let lease = NewLease {
@@ -193,7 +193,7 @@ fn policies(
     };
     let mut makers = bearer.policies();
     if comes_from_above {
-        // Those of another namespace are others, whatever they are called.
+        // Policies of another namespace are different policies, even if they have the same names.
         makers.clear();
         if wanted.policies.is_empty() && !wanted.no_default {
             wanted.policies.push("default".to_owned());
@@ -205,7 +205,7 @@ fn policies(
     }
 }
 
-/// What a role says of lifetimes holds where it is shorter.
+/// Applies the role's period and explicit maximum where they are shorter than the requested ones.
 fn limit(terms: &mut Terms, role: &TokenRole, warnings: &mut Vec<String>) {
     let parameters = &role.parameters;
     for (what, said, by_role) in [
@@ -232,13 +232,13 @@ fn limit(terms: &mut Terms, role: &TokenRole, warnings: &mut Vec<String>) {
     }
 }
 
-/// The fewer uses of both, where 0 and none are without limit.
+/// The lower of two use limits. 0 and `None` mean unlimited.
 fn fewer(uses: Option<u32>, others: u32) -> Option<u32> {
     let others = Some(others).filter(|others| *others > 0);
     uses.into_iter().chain(others).min()
 }
 
-/// Whether a request says nothing wrong, whatever it is judged by.
+/// Validates the fields that do not depend on the role or the creating token.
 pub(super) fn check(fields: &Fields) -> Result<(), Refusal> {
     refuse_unsupported(fields, true)?;
     for flag in ["no_default_policy", "no_parent", "renewable"] {
@@ -249,7 +249,7 @@ pub(super) fn check(fields: &Fields) -> Result<(), Refusal> {
     terms(fields).and(uses(fields)).and(said(fields)).map(drop)
 }
 
-/// Refuses what would else be made as if it had not been said.
+/// Rejects unsupported fields, which would otherwise be ignored silently.
 fn refuse_unsupported(fields: &Fields, role_wants_batch: bool) -> Result<(), Refusal> {
     let said = |name| fields.string(name).map(Option::unwrap_or_default);
     match said("type")?.as_str() {
@@ -265,7 +265,7 @@ fn refuse_unsupported(fields: &Fields, role_wants_batch: bool) -> Result<(), Ref
     }
 }
 
-/// Whose the token is to be, by an alias that its role allows.
+/// Returns the requested entity alias, which the role must allow.
 pub(super) fn alias(fields: &Fields, role: Option<&TokenRole>) -> Result<Option<String>, Refusal> {
     let alias = fields.string("entity_alias")?;
     let Some(alias) = alias.filter(|alias| !alias.is_empty()) else {
@@ -281,7 +281,7 @@ pub(super) fn alias(fields: &Fields, role: Option<&TokenRole>) -> Result<Option<
 
 fn terms(fields: &Fields) -> Result<Terms, Refusal> {
     let ttl = match fields.lifetime("ttl")? {
-        // Its former name.
+        // The deprecated name of `ttl`.
         Duration::ZERO => fields.lifetime("lease")?,
         ttl => ttl,
     };
@@ -306,7 +306,7 @@ fn uses(fields: &Fields) -> Result<Option<u32>, Refusal> {
 
 type Meta = Option<BTreeMap<String, String>>;
 
-/// What people say of it: its name, and pairs of their own.
+/// Parses the display name and the metadata.
 fn said(fields: &Fields) -> Result<(String, Meta), Refusal> {
     let name = fields.string("display_name")?.unwrap_or_default();
     let pairs = fields.pairs("meta")?.flatten();
@@ -330,10 +330,10 @@ fn said(fields: &Fields) -> Result<(String, Meta), Refusal> {
     Ok((display_name(&name), meta))
 }
 
-/// The longest name that somebody gives a token.
+/// The maximum length of a requested display name.
 const NAME_BYTES_MAX: usize = 512;
 
-/// The name that records show too.
+/// Sanitizes a display name as Vault does. It also appears in the audit log.
 fn display_name(given: &str) -> String {
     if given.is_empty() {
         return "token".to_owned();

@@ -1,29 +1,29 @@
-//! Which policies a new token has: those of the token that makes it, or some of them. Only who has `sudo` gives others.
+//! Determines the policies of a new token: its parent's, or a subset. Others require `sudo` or a role.
 
 use super::{
     super::{errors::Refusal, policies::ROOT},
     role::TokenRole,
 };
 
-/// The policy that tokens have unless somebody says otherwise.
+/// The policy that tokens get unless it is turned off.
 const DEFAULT: &str = "default";
-/// What only the API itself gives out.
+/// Reserved for wrapping tokens.
 const NOT_TO_BE_GIVEN: &str = "response-wrapping";
 
-/// The most policies of a token.
+/// The maximum number of policies of a token.
 const COUNT_MAX: usize = 256;
-/// The longest name of one, in bytes.
+/// The maximum length of a policy name.
 const NAME_BYTES_MAX: usize = 512;
 
-/// What is said of a new token's policies.
+/// The policies that a create request asks for.
 pub(super) struct Wanted {
-    /// None: those of the token that makes it.
+    /// Empty means the parent's.
     pub(super) policies: Vec<String>,
     pub(super) no_default: bool,
 }
 
 impl Wanted {
-    /// The new token's policies, in order, given those of the token that makes it.
+    /// Returns the new token's sorted policies, given the parent's.
     pub(super) fn given_by(self, parent: &[String], has_sudo: bool) -> Result<Vec<String>, Refusal> {
         self.check()?;
         let says_nothing = self.policies.is_empty();
@@ -45,7 +45,7 @@ impl Wanted {
         given(policies, parent)
     }
 
-    /// The same by a role, which may allow others than those of the token that makes it.
+    /// Like [`Self::given_by`], for a role, which can allow policies that the parent does not have.
     pub(super) fn given_by_role(
         self,
         role: &TokenRole,
@@ -99,7 +99,7 @@ impl Wanted {
     }
 }
 
-/// What holds for every token.
+/// Applies the checks that hold for every token.
 fn given(policies: Vec<String>, parent: &[String]) -> Result<Vec<String>, Refusal> {
     let policies = cleaned(policies);
     if policies.iter().any(|policy| policy == NOT_TO_BE_GIVEN) {
@@ -115,12 +115,11 @@ fn refused<T>(reason: impl std::fmt::Display) -> Result<T, Refusal> {
     Err(Refusal::field("policies", reason))
 }
 
-/// Whether they allow everything.
 pub(super) fn is_root(policies: &[String]) -> bool {
     policies == [ROOT]
 }
 
-/// In lower case, in order, each once; beside `root` no other counts.
+/// Normalizes policy names. `root` replaces all others.
 pub(crate) fn cleaned(policies: Vec<String>) -> Vec<String> {
     let names = normalized(&policies);
     if names.iter().any(|name| name == ROOT) {
@@ -166,12 +165,12 @@ mod tests {
             (&[" App ", "app"], parent, false, true, Some(&["app"])),
             (&["app", "default"], parent, false, true, Some(&["app"])),
             (&["app"], &["app"], false, false, Some(&["app"])),
-            // Not even that of which everybody has it.
+            // Not even `default`, if the parent lacks it.
             (&["default"], &["app"], false, false, None),
             (&["other"], parent, false, false, None),
             (&["root"], parent, false, false, None),
             (&["app\0default"], &["root"], true, false, None),
-            // With sudo others too, but never all.
+            // `sudo` allows other policies, but never `root`.
             (&["other"], parent, true, false, Some(&["default", "other"])),
             (&["other"], parent, true, true, Some(&["other"])),
             (&["root"], parent, true, false, None),
@@ -211,7 +210,7 @@ mod tests {
             (&disallowing, &["c"], false, Some(&["c"])),
             (&disallowing, &["b"], false, None),
             (&disallowing, &["root"], false, None),
-            // Without either it changes nothing.
+            // A role without allowed or disallowed policies changes nothing.
             (&plain, &["b"], false, Some(&["b", "default"])),
             (&plain, &["c"], false, None),
         ] {

@@ -1,4 +1,4 @@
-//! Renewing tokens: their end moves, as far as it may.
+//! The handlers that renew tokens, up to their maximum TTL.
 
 use super::{
     MountTtls, Terms,
@@ -28,7 +28,7 @@ pub(crate) async fn own(call: Call, headers: HeaderMap, body: Body) -> Result<An
     let presented = holder::token(&headers).unwrap_or_default();
     let presented = str::from_utf8(presented).unwrap_or_default();
     let fields = Fields::read(&body)?;
-    // The root token of a development cluster has no end that could move.
+    // The root token of a development cluster does not expire.
     let token = call.bearer.token.clone().ok_or_else(not_renewable)?;
     renew(&call, &fields, &call.bearer.namespace, token, presented).await
 }
@@ -41,7 +41,7 @@ pub(crate) async fn by_token(call: Call, body: Body) -> Result<Answer, Refusal> 
     renew(&call, &fields, &call.address.namespace, found, token.as_str()).await
 }
 
-/// As [`by_token`], and does not tell what the token's holder presents.
+/// Like [`by_token`], but the response does not include the token itself.
 pub(crate) async fn by_accessor(call: Call, body: Body) -> Result<Answer, Refusal> {
     let fields = Fields::read(&body)?;
     let accessor = required(&fields, "accessor", "missing accessor")?;
@@ -86,7 +86,7 @@ async fn renew(
             .await
     };
     let renewed = match renewed {
-        // It was revoked meanwhile.
+        // The token was revoked concurrently.
         Err(OperationError::NotFound) => return Err(invalid("token not found")),
         renewed => renewed?,
     };

@@ -1,4 +1,5 @@
-//! Revoking tokens: from the answer on no node lets them do anything, nor what was made with them.
+//! The handlers that revoke tokens. Once a revocation is acknowledged, every node rejects the token and its
+//! children.
 
 use super::{
     AnyToken,
@@ -48,7 +49,7 @@ pub(crate) async fn by_accessor(call: Call, body: Body) -> Result<Answer, Refusa
     Ok(envelope::done(&call.caller, &[]))
 }
 
-/// Revokes a token alone: what was made with it lives on.
+/// `revoke-orphan`: revokes a token but not its children.
 pub(crate) async fn alone(call: Call, body: Body) -> Result<Answer, Refusal> {
     let token = required(&Fields::read(&body)?, "token", "missing token ID")?;
     if !call.bearer.has_sudo {
@@ -72,7 +73,7 @@ async fn revoke(
     Ok(envelope::done(caller, &[]))
 }
 
-/// It is no token of the cluster's.
+/// The error for the root token of a development cluster, which is not stored in the cluster.
 fn of_development() -> Refusal {
     invalid(
         "the root token of a development cluster stands in its nodes' configuration, and cannot be revoked",

@@ -1,4 +1,4 @@
-//! A role by which tokens are made: which policies they may have, and how long they live.
+//! Token roles, which set the policies and lifetimes of the tokens created from them.
 
 use super::{
     super::{
@@ -20,28 +20,29 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use zeroize::Zeroizing;
 
-/// A role as it is kept. What a later build adds has a default.
+/// A stored token role. Fields added later need a default.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
 pub(super) struct TokenRole {
-    /// Which policies its tokens may have. None of either: as without a role.
+    /// The policies that its tokens may have. If this and `disallowed` are empty, the rules without a role
+    /// apply.
     pub(super) allowed: Named,
     pub(super) disallowed: Named,
-    /// Whose tokens it may make, in lower case, with `*` for anything.
+    /// Lowercase globs for the entity aliases that a request may name.
     pub(super) entity_aliases: Vec<String>,
     pub(super) are_orphans: bool,
     pub(super) are_renewable: bool,
-    /// What stands at the end of the path by which they were made.
+    /// Appended to the creation path of its tokens.
     pub(super) path_suffix: String,
     /// Whether `token_type` begins with `default-`. All tokens are service tokens.
     pub(super) is_type_open: bool,
     pub(super) parameters: TokenParameters,
 }
 
-/// Some policies, by their names.
+/// A set of policies, given by names and globs.
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct Named {
     pub(super) names: Vec<String>,
-    /// With `*` for anything.
+    /// `*` matches any characters.
     pub(super) globs: Vec<String>,
 }
 
@@ -150,9 +151,9 @@ const SETTINGS: Table<TokenRole> = Table::new(&[
     Setting::unstored(field("role_name", Kind::Text, "Unused: the path names the role.").informational()),
 ]);
 
-/// The names without `token_` that are known here too.
+/// The deprecated field names that token roles accept.
 const FORMER: [Former; 3] = [Former::BoundCidrs, Former::ExplicitMaxTtl, Former::Period];
-/// What roles of logins say too, and these do not.
+/// The token settings of auth methods that token roles do not have.
 const NOT_HERE: [&str; 5] = [
     "alias_metadata",
     "token_max_ttl",
@@ -161,19 +162,19 @@ const NOT_HERE: [&str; 5] = [
     "token_ttl",
 ];
 
-/// The longest list of names, and the longest name in one, in bytes.
+/// The maximum number of names in a list, and the maximum length of one.
 const NAMES_MAX: usize = 1024;
 const NAME_BYTES_MAX: usize = 512;
 
 impl TokenRole {
-    /// What bodies say of it.
+    /// The request fields.
     pub(super) fn fields() -> Vec<Field> {
         let of_tokens = TokenParameters::fields(&FORMER).into_iter();
         let of_tokens = of_tokens.filter(|field| !NOT_HERE.contains(&field.name));
         SETTINGS.fields().into_iter().chain(of_tokens).collect()
     }
 
-    /// Takes over what a request says, and leaves the rest as it is.
+    /// Stores what the request sets and leaves the rest unchanged.
     pub(super) fn update(&mut self, fields: &Fields) -> Result<(), Refusal> {
         SETTINGS.update(self, fields)?;
         if let Some(token_type) = fields.string("token_type")? {
@@ -192,7 +193,7 @@ impl TokenRole {
         Ok(())
     }
 
-    /// As a reading shows it.
+    /// The role as a read returns it.
     pub(super) fn shown<'a>(&'a self, name: &'a str) -> BTreeMap<&'static str, Value> {
         let mut shown = self.parameters.shown();
         shown.retain(|name, value| {
@@ -279,7 +280,7 @@ impl Codec for PathSuffix {
     }
 }
 
-/// Whether a path may end so. Nothing is none.
+/// Whether a path suffix is valid. An empty one means no suffix.
 fn is_suffix(suffix: &str) -> bool {
     let is_word = |character: char| character.is_ascii_alphanumeric() || character == '_';
     let is_inner = |character: char| is_word(character) || matches!(character, '-' | '.');

@@ -1,4 +1,4 @@
-//! The roles by which tokens are made: made themselves, changed, shown and taken away.
+//! The handlers that read, write and delete token roles.
 
 use super::{
     super::{
@@ -38,12 +38,12 @@ pub(super) async fn delete(call: Call, name: Rest) -> Result<Answer, Refusal> {
     records::delete::<TokenRole>(&call, named(&name)?).await
 }
 
-/// Under which name the role is kept that a path names.
+/// The registry name of the role that a path names.
 pub(super) fn record(address: &Address, name: &Rest) -> Result<String, Refusal> {
     Ok(names::record(address, named(name)?))
 }
 
-/// A role's name. Capitals make a difference here.
+/// The role name in a path. Unlike those of other auth methods, it is case-sensitive.
 fn named(name: &Rest) -> Result<&str, Refusal> {
     Some(name.as_str())
         .filter(|name| names::is_name(name))

@@ -1,4 +1,4 @@
-//! How a token is shown.
+//! Tokens in responses: the `data` of a lookup and the `auth` of a login or renewal.
 
 use super::super::{identity::policies_of, logins::networks, policies::ROOT, times};
 use conclave_api::Edge;
@@ -11,14 +11,14 @@ use conclave_types::name::NamespacePath;
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// When it ends, and how long that is from when it was looked at, both in milliseconds. What ends only because the token hangs
-/// on another one is no end.
+/// Returns a token's expiry and remaining TTL in milliseconds. An expiry that is only inherited from the
+/// parent is not reported.
 fn end(token: &Lease<Token>) -> Option<(u64, u64)> {
     let ends_ms = token.ends_ms.filter(|_| token.content.ttl_ms > 0)?;
     Some((ends_ms, ends_ms.saturating_sub(token.seen_ms)))
 }
 
-/// The policies that count beside a token's own because of who holds it.
+/// The policies that a token has through its entity.
 pub(crate) async fn identity_policies(
     edge: &Edge,
     home: &NamespacePath,
@@ -30,7 +30,7 @@ pub(crate) async fn identity_policies(
     }
 }
 
-/// A token, as a lookup shows it.
+/// A token as a lookup returns it.
 #[derive(Serialize)]
 pub(super) struct Shown<'a> {
     accessor: &'a str,
@@ -42,7 +42,7 @@ pub(super) struct Shown<'a> {
     entity_id: &'a str,
     expire_time: Option<String>,
     explicit_max_ttl: u64,
-    /// `vault login` keeps what stands here.
+    /// `vault login` saves this value.
     id: &'a str,
     #[serde(skip_serializing_if = "<[_]>::is_empty")]
     identity_policies: &'a [String],
@@ -63,7 +63,7 @@ pub(super) struct Shown<'a> {
     period: Option<u64>,
     policies: Vec<&'a str>,
     renewable: bool,
-    /// By which it was made.
+    /// The token role that it was created from.
     #[serde(skip_serializing_if = "Option::is_none")]
     role: Option<&'a str>,
     ttl: u64,
@@ -71,7 +71,7 @@ pub(super) struct Shown<'a> {
 }
 
 impl<'a> Shown<'a> {
-    /// With what its holder presents; empty where that is not to be told, or not known.
+    /// `id` is the token itself. It is empty for a lookup by accessor.
     pub(super) fn new(
         token: &'a Lease<Token>,
         namespace: &Namespace,
@@ -108,7 +108,7 @@ impl<'a> Shown<'a> {
         }
     }
 
-    /// The root token of a development cluster, which hangs on its nodes' configuration and is no lease.
+    /// The root token of a development cluster, which comes from the configuration and has no lease.
     pub(super) fn of_development(id: &'a str) -> Self {
         Self {
             accessor: ROOT,
@@ -139,7 +139,7 @@ impl<'a> Shown<'a> {
     }
 }
 
-/// A token that was made or renewed, as the answer has it.
+/// The `auth` object for a token that was created or renewed.
 #[derive(Serialize)]
 pub(crate) struct Auth<'a> {
     client_token: &'a str,
@@ -159,8 +159,7 @@ pub(crate) struct Auth<'a> {
 }
 
 impl<'a> Auth<'a> {
-    /// With what its holder presents; empty where that is not to be told. `identity_policies`: those that count beside its
-    /// own because of who holds it.
+    /// `id` is the token itself. It is empty for a renewal by accessor.
     pub(crate) fn new(token: &'a Lease<Token>, id: &'a str, identity_policies: &'a [String]) -> Self {
         let (content, end) = (&token.content, end(token));
         let policies = content.policies.iter().chain(identity_policies);
@@ -183,7 +182,7 @@ impl<'a> Auth<'a> {
     }
 }
 
-/// How records call the way of tokens that are made by others.
+/// The name of the token auth method.
 const METHOD: &str = "token";
-/// The one type of tokens that there is.
+/// The only token type.
 const SERVICE: &str = "service";

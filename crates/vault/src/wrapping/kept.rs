@@ -1,4 +1,4 @@
-//! What waits to be taken out.
+//! The stored form of a wrapped response.
 
 use super::super::address::Address;
 use conclave_service::leases::{Indexed, Kept, objects};
@@ -8,20 +8,20 @@ use conclave_types::{
 };
 use serde::{Deserialize, Serialize};
 
-/// A wrapped answer.
+/// A wrapped response, stored as the content of a single-use lease.
 #[derive(Serialize, Deserialize)]
 pub struct Wrapped {
-    /// By which path it was asked for.
+    /// The path of the original request.
     pub(super) path: String,
-    /// The path of the mount that produced it. Empty if an earlier version stored it.
+    /// The path of the mount that produced it. Empty if release 96c3294 stored it.
     #[serde(default)]
     mount_path: String,
-    /// For how long it was wrapped at first.
+    /// The wrapping TTL at creation.
     pub(super) ttl_ms: u64,
-    /// The secret whose value is in it: the audit is to know who takes that out.
+    /// The secret whose value it contains, so that the unwrap is audited under that secret.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     secret: Option<(String, String, String)>,
-    /// By what the token or the secret id that is in it is known to others.
+    /// The accessor of the token or secret ID that it contains.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) accessor: Option<String>,
     #[serde(with = "objects")]
@@ -47,7 +47,7 @@ impl Indexed for Wrapped {
 }
 
 impl Wrapped {
-    /// The answer to what was asked there.
+    /// Wraps the response to a request for `address`.
     pub(super) fn new(address: &Address, ttl_ms: u64, answer: Object) -> Self {
         let secret = secret_in(address, &answer).map(|secret| {
             (
@@ -66,7 +66,7 @@ impl Wrapped {
         }
     }
 
-    /// The secret whose value is in it.
+    /// The secret whose value it contains.
     pub(super) fn secret(&self) -> Option<FullName> {
         let (namespace, store, name) = self.secret.as_ref()?;
         Some(FullName {
@@ -83,7 +83,7 @@ fn secret_in(address: &Address, answer: &Object) -> Option<FullName> {
     Some(address.store().secret(SecretName::new(name).ok()?))
 }
 
-/// The accessor of a token, or of a secret id, that an answer gives out.
+/// The accessor of the token or secret ID in a response.
 fn accessor_in(data_field: Option<&str>, answer: &Object) -> Option<String> {
     let text = |object: &Object, field: &str| conclave_types::object::text_of(object.field(field)?);
     let accessor = match answer.object_in("auth") {

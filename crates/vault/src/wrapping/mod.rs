@@ -1,12 +1,12 @@
-//! Answers that are handed over once. Whoever asks for that gets a token in the place of the answer, and whoever presents it
-//! takes the answer out: one alone, and as it was.
+//! Response wrapping. The caller gets a single-use token in place of the response, and the first to present
+//! that token gets the original response.
 //!
-//! | file      | idea                                                          |
-//! |-----------|----------------------------------------------------------------|
-//! | `kept`    | what waits to be taken out                                     |
-//! | `stored`  | finding wrapped responses for administrators                   |
-//! | `wrap`    | a token in the place of an answer                              |
-//! | `unwrap`  | what such a token stands for: told, taken out, wrapped again   |
+//! | module | purpose |
+//! |---|---|
+//! | `record` | the stored form of a wrapped response |
+//! | `stored` | finds wrapped responses for administrators |
+//! | `wrap` | replaces a response with a wrapping token |
+//! | `unwrap` | looks up, unwraps and rewraps |
 
 mod kept;
 mod stored;
@@ -23,7 +23,7 @@ use super::{
 };
 use conclave_cluster::model::Action;
 
-/// Its paths.
+/// The `sys/wrapping` routes, which the `sys/` backend serves.
 pub fn routes() -> Vec<(&'static str, At)> {
     use Action::{Info, Redeem};
     vec![
@@ -66,10 +66,10 @@ const TOKEN: [Field; 1] = [field(
     "The wrapping token. Without it, it is the token that is presented.",
 )];
 
-/// What the tokens begin with that stand for answers. They open nothing else.
+/// The prefix of wrapping tokens. They give access to nothing but their response.
 const PREFIX: &str = "w.";
 
-/// Whether a token is to be one of these.
+/// Whether a token has the prefix of a wrapping token. It may still be invalid.
 pub(super) fn is_wrapping_token(token: &[u8]) -> bool {
     token.starts_with(PREFIX.as_bytes())
 }

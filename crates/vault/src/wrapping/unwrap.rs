@@ -1,4 +1,4 @@
-//! What a wrapping token stands for: told, taken out, and wrapped again.
+//! The handlers that look up, unwrap and rewrap a wrapped response.
 
 use super::{
     PREFIX,
@@ -27,7 +27,7 @@ use serde::Serialize;
 use std::sync::Arc;
 use zeroize::Zeroizing;
 
-/// What is said of a wrapped answer.
+/// The response to a lookup.
 #[derive(Serialize)]
 struct Told<'a> {
     creation_path: &'a str,
@@ -35,7 +35,7 @@ struct Told<'a> {
     creation_ttl: u64,
 }
 
-/// Tells whoever was given a token whether somebody else used it, and whether it stands for what it should.
+/// Lets the recipient of a token check that it is unused and was created at the expected path.
 pub(super) async fn lookup(call: PublicCall, headers: HeaderMap, body: Body) -> Result<Answer, Refusal> {
     describe(&call.edge, &call.caller, &presented(&headers, &body)?).await
 }
@@ -63,7 +63,7 @@ async fn describe(edge: &Edge, caller: &Caller, token: &[u8]) -> Result<Answer, 
     Ok(envelope::answer(caller, &told))
 }
 
-/// The answer as it was.
+/// Returns the original response and spends the token.
 pub(super) async fn unwrap(call: PublicCall, headers: HeaderMap, body: Body) -> Result<Answer, Refusal> {
     let found = find(&call.edge, &call.caller, &presented(&headers, &body)?).await?;
     let secret = found.content.secret();
@@ -82,10 +82,10 @@ pub(super) async fn unwrap(call: PublicCall, headers: HeaderMap, body: Body) -> 
     ))
 }
 
-/// Another token for the same answer, which lives as long as the first did at the beginning.
+/// Replaces a wrapping token with a new one that has the original TTL.
 pub(super) async fn rewrap(call: Call, headers: HeaderMap, body: Body) -> Result<Response, Refusal> {
     let found = find(&call.edge, &call.caller, &presented(&headers, &body)?).await?;
-    // The shorter of the two, where another time is asked for.
+    // A requested TTL can only shorten it.
     let mut ttl_ms = found.content.ttl_ms;
     if let Some(wanted) = wrap::wanted(&headers)? {
         ttl_ms = ttl_ms.min(u64::try_from(wanted.as_millis()).unwrap_or(u64::MAX));
@@ -108,7 +108,7 @@ pub(super) async fn rewrap(call: Call, headers: HeaderMap, body: Body) -> Result
     Ok(response)
 }
 
-/// The token that the body names, or else the one that is presented.
+/// The token in the body, or otherwise the one in the headers.
 fn presented(headers: &HeaderMap, body: &Body) -> Result<Zeroizing<Vec<u8>>, Refusal> {
     let named = Fields::read(body)?.string("token")?;
     let token = match &named {
@@ -131,10 +131,12 @@ async fn find(edge: &Edge, caller: &Caller, token: &[u8]) -> Result<Lease<Wrappe
     }
 }
 
-/// Records that somebody came in vain, alone or with others: perhaps another one has read the answer.
+/// Audits the use of an invalid wrapping token, possibly aggregated. It may mean that the response was
+/// intercepted.
 async fn refused(edge: &Edge, caller: &Caller) -> Refusal {
     if edge.cluster.view().meta().rules_version < FETCH {
-        // Nobody has one yet, and a record of it would not be understood by nodes of earlier builds.
+        // No wrapping tokens exist at this state machine version, and older nodes would not understand the
+        // audit entry.
         return OperationError::NeedsUpgrade.into();
     }
     let subject = Subject::Other("a wrapping token that is not valid");

@@ -1,4 +1,4 @@
-//! A token in the place of an answer.
+//! Stores a response and replaces it with a wrapping token.
 
 use super::{PREFIX, kept::Wrapped};
 use crate::{
@@ -36,7 +36,7 @@ const QUOTA: Quota = Quota {
     bytes: 32 << 20,
 };
 
-/// For how long an answer is to be wrapped, if it is.
+/// Parses the requested wrapping TTL, if any.
 pub fn wanted(headers: &HeaderMap) -> Result<Option<Duration>, Refusal> {
     let Some(said) = headers.get(HEADER) else {
         return Ok(None);
@@ -45,26 +45,27 @@ pub fn wanted(headers: &HeaderMap) -> Result<Option<Duration>, Refusal> {
     match said.to_str().ok().and_then(times::duration) {
         None => refuse("it must be a duration like 90s or 12h, or a number of seconds"),
         Some((true, _)) => refuse("requested wrap ttl cannot be negative"),
-        // What Go's durations hold.
+        // The range of Go's `time.Duration`.
         Some((false, ttl)) if i64::try_from(ttl.as_nanos()).is_err() => refuse("it is longer than 292 years"),
         Some((false, ttl)) => Ok(Some(ttl).filter(|ttl| !ttl.is_zero())),
     }
 }
 
-/// A request whose answer is to be wrapped.
+/// A request whose response is to be wrapped.
 pub struct Wrap {
     ttl: Duration,
     caller: Caller,
     address: Address,
-    /// Whoever logs in has shown something for a token, and for nothing else.
+    /// Set for a login: the caller proved a credential for a token, which does not entitle them to store
+    /// other responses.
     only_tokens: bool,
     /// Whether the request is a rewrap, which replaces a wrapped response with one in the same quota.
     is_replacement: bool,
 }
 
 impl Wrap {
-    /// That of a request that was let in, if it wants that. Whoever presents no token could leave here as much as they like:
-    /// for them only the token of a login is wrapped, or again what they took out, and for no longer than tokens live.
+    /// Returns `Some` if an admitted request asks for wrapping. Callers without a token could otherwise store
+    /// unlimited data, so for them only logins and unwraps are wrapped, for at most the maximum token TTL.
     pub fn wanted(parts: &Parts, action: Action) -> Result<Option<Self>, Refusal> {
         let Some(ttl) = wanted(&parts.headers)? else {
             return Ok(None);
@@ -117,8 +118,7 @@ impl Wrap {
         }
     }
 
-    /// Keeps an answer for whoever takes it out, and answers with the token for that. What says that nothing was done, or
-    /// nothing at all, is answered as it is.
+    /// Stores a response and returns its wrapping token instead. Errors and empty responses pass through.
     pub async fn answer(&self, edge: &Edge, response: Response) -> Response {
         let is_wrapped = response.extensions().get::<IsWrapped>().is_some();
         if !response.status().is_success() || is_wrapped {
@@ -135,7 +135,7 @@ impl Wrap {
         let Ok(answer) = Object::parse_around(LEVELS, &body) else {
             return damaged("an answer is no object").into_response();
         };
-        // Where somebody goes to log in has to be read at once.
+        // For example an OIDC authorization URL, which the client needs immediately.
         if self.only_tokens && answer.object_in("auth").is_none() {
             return Response::from_parts(parts, Sent::from(body));
         }
@@ -159,14 +159,14 @@ impl Wrap {
     }
 }
 
-/// Rides in a response that is a wrapping token already.
+/// A response extension that marks a response as already wrapped.
 #[derive(Clone)]
 pub(super) struct IsWrapped;
 
-/// A value may lie so deep in an answer.
+/// The nesting depth at which a response can contain a secret's value.
 const LEVELS: usize = 3;
 
-/// A lease that is good for one use, and ends with its namespace, whose anchor `parent` is.
+/// A single-use lease. `parent` is the namespace's anchor, so deleting the namespace revokes it.
 pub(super) fn new(parent: Option<LeaseId>, ttl_ms: u64, content: Wrapped) -> NewLease<Wrapped> {
     NewLease {
         parent,
@@ -177,7 +177,7 @@ pub(super) fn new(parent: Option<LeaseId>, ttl_ms: u64, content: Wrapped) -> New
     }
 }
 
-/// The answer that has the token.
+/// The response that carries the wrapping token.
 pub(super) fn told(caller: &Caller, granted: &Granted<Wrapped>) -> Answer {
     let (lease, wrapped) = (&granted.lease, &granted.lease.content);
     let left_ms = lease.ends_ms.unwrap_or(u64::MAX).saturating_sub(lease.made_ms);
@@ -194,7 +194,7 @@ pub(super) fn told(caller: &Caller, granted: &Granted<Wrapped>) -> Answer {
     )
 }
 
-/// Answers with what the body says: only to be wrapped.
+/// `sys/wrapping/wrap`: echoes the body so that it is wrapped.
 pub(super) async fn given(call: Call, headers: HeaderMap, body: Body) -> Result<Answer, Refusal> {
     if wanted(&headers)?.is_none() {
         return Err(invalid("endpoint requires response wrapping to be used"));

@@ -1,4 +1,4 @@
-//! Who is locked out, and letting them in again: `sys/locked-users`.
+//! The `sys/locked-users` routes, which list and unlock locked-out users.
 
 use super::{Failures, handle};
 use crate::{
@@ -18,10 +18,10 @@ use conclave_service::{
 use serde::Serialize;
 use std::{collections::BTreeMap, ops::ControlFlow, sync::Arc};
 
-/// The most that are shown.
+/// The maximum number of users in the response.
 const SHOWN_MAX: usize = 10_000;
 
-/// Where those who are locked out are shown, and let in again.
+/// The routes, which the `sys/` backend serves.
 pub fn routes() -> Vec<(&'static str, At)> {
     vec![
         (
@@ -121,7 +121,7 @@ async fn unlock(call: Call, Path((accessor, alias)): Path<(String, String)>) -> 
             .revoke(&call.caller, &failures, false, deadline)
             .await
         {
-            // Its time was over.
+            // The lockout expired in the meantime.
             Ok(()) | Err(OperationError::NotFound) => {}
             Err(error) => return Err(error.into()),
         }

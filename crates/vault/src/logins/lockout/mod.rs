@@ -1,14 +1,14 @@
-//! Whoever fails five times to log in as somebody is kept out for a quarter of an hour, and so is that somebody.
+//! User lockout: after five failed logins, a user name is locked for 15 minutes.
 //!
-//! Failures are counted in the log: so five are five, however many nodes somebody asks. What a try came to is told only once
-//! it counts, and for each name in the order in which they came to a node: who tries many passwords at once learns no more than
-//! one after the other. A right one after failures has to find the count as it was, and ends it. Nobody can tell by all this
-//! whether there is such a user.
+//! Failures are counted through the Raft log, so the limit holds across all nodes. The result of an attempt
+//! is returned only after it was counted, and per name in the order of arrival at a node. So concurrent
+//! guesses reveal no more than sequential ones. A correct password after failures resets the count, provided
+//! that the count is unchanged. None of this reveals whether the user exists.
 //!
-//! | file           | idea                                                |
-//! |----------------|------------------------------------------------------|
-//! | `queue`        | those who wait to be told, at this node              |
-//! | `locked_users` | who is locked out, and letting them in again         |
+//! | module | purpose |
+//! |---|---|
+//! | `queue` | orders the attempts for a name at this node |
+//! | `locked_users` | lists and unlocks locked-out users |
 
 mod locked_users;
 mod queue;
@@ -25,12 +25,12 @@ use conclave_service::{
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
-/// So many failures lock somebody out.
+/// The number of failures that locks a name.
 const FAILURES: u32 = 5;
-/// For so long; and so long after the last failure they are forgotten.
+/// The duration of a lockout. The count also expires this long after the last failure.
 const LOCKED_MS: u64 = 15 * 60 * 1_000;
 
-/// How often somebody failed of late to log in as somebody. Its handle says as whom.
+/// The number of recent failed logins for a name. It is a lease whose handle contains the name.
 #[derive(Serialize, Deserialize)]
 struct Failures {
     count: u32,
@@ -48,20 +48,20 @@ impl Failures {
     }
 }
 
-/// How the lease calls them. No other mount has this accessor, and user names are case-insensitive.
+/// The handle of a name's lease. Accessors are unique, and user names are case-insensitive.
 fn handle(accessor: &str, alias: &str) -> String {
     format!("{accessor}/{}", alias.to_lowercase())
 }
 
-/// As whom somebody tries to log in at a mount.
+/// The user name of a login attempt at a mount.
 pub struct Name<'a> {
     address: &'a Address,
     handle: String,
-    /// Whether anybody can be called so. Else nothing is counted: such a name may be long.
+    /// Whether the name is valid. Failures for an invalid name, which may be very long, are not counted.
     can_be: bool,
 }
 
-/// Somebody failed too often: nobody can log in as them now.
+/// The name is locked after too many failed logins.
 pub struct LockedOut;
 
 impl<'a> Name<'a> {
@@ -73,12 +73,12 @@ impl<'a> Name<'a> {
         }
     }
 
-    /// Those who try this name at this node.
+    /// The queue of attempts for this name at this node.
     pub fn queue(&self) -> Queue {
         Queue::of(&self.handle)
     }
 
-    /// Whether nobody can log in as them now. Afterwards this node has applied all that was committed before.
+    /// Whether the name is locked. This is also a read barrier.
     pub async fn is_locked_out(&self, edge: &Edge, deadline: Instant) -> Result<bool, OperationError> {
         let by = By::Handle(&self.handle);
         let failures = edge
@@ -106,7 +106,7 @@ impl<'a> Name<'a> {
         self.amend(edge, caller, count, deadline).await
     }
 
-    /// Somebody knew the password: earlier failures count no more.
+    /// Resets the count after a correct password.
     pub async fn succeed(
         &self,
         edge: &Edge,
@@ -117,7 +117,7 @@ impl<'a> Name<'a> {
         self.amend(edge, caller, forget, deadline).await
     }
 
-    /// `next`: what becomes of the count, given the one after this try.
+    /// Updates the count unless the name is locked. `next` is given the count including this attempt.
     async fn amend(
         &self,
         edge: &Edge,

@@ -1,4 +1,5 @@
-//! Those who try a name at this node. They are told in the order in which they came, while their passwords are compared in any.
+//! Orders the login attempts for a name at this node. Passwords are verified concurrently, but results are
+//! returned in the order of arrival.
 
 use std::{
     collections::HashMap,
@@ -9,16 +10,16 @@ use std::{
 };
 use tokio::sync::OwnedMutexGuard;
 
-/// Whoever tries the same name at this time.
+/// The concurrent attempts for one name.
 #[derive(Clone)]
 pub struct Queue(Arc<Shared>);
 
-/// Whose turn it is to be told, until dropped.
+/// An attempt's turn to return its result. Dropping it lets the next attempt proceed.
 pub struct Place(#[expect(dead_code, reason = "it is held")] OwnedMutexGuard<()>);
 
 #[derive(Default)]
 struct Shared {
-    /// It is fair: first come, first told.
+    /// Tokio's mutex is fair: first come, first served.
     turn: Arc<tokio::sync::Mutex<()>>,
     is_closed: AtomicBool,
 }
@@ -30,7 +31,7 @@ fn queues() -> MutexGuard<'static, Queues> {
     QUEUES.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Beyond so many names those are forgotten that nobody tries any more.
+/// Above this many names, unused queues are removed.
 const KEPT: usize = 1_024;
 
 impl Queue {
@@ -47,12 +48,12 @@ impl Queue {
         Self(new)
     }
 
-    /// Waits until all are told who came before.
+    /// Waits until all earlier attempts have finished.
     pub async fn place(&self) -> Place {
         Place(self.0.turn.clone().lock_owned().await)
     }
 
-    /// Nobody can log in by this name now, or they can again: those who wait need not be tried.
+    /// Sets whether the name is locked, so that waiting attempts can skip the password check.
     pub fn close(&self, is_closed: bool) {
         self.0.is_closed.store(is_closed, Ordering::Release);
     }
