@@ -1,11 +1,12 @@
-//! Logins of programs: by the id of their role, and by a secret-id of it, which may count its uses.
+//! The AppRole auth method. An application logs in with a role ID and a secret ID, which may have limited
+//! uses.
 //!
-//! | file         | idea                                                    |
-//! |--------------|----------------------------------------------------------|
-//! | `role`       | what a role is, and which parts of it have their paths   |
-//! | `roles`      | making, showing, changing and deleting them              |
-//! | `secret_id`  | what a secret-id is                                      |
-//! | `secret_ids` | making, looking at and destroying them                   |
+//! | module | purpose |
+//! |---|---|
+//! | `role` | the stored role, and its settings that have their own paths |
+//! | `roles` | the routes for roles |
+//! | `secret_id` | the stored secret ID and its request fields |
+//! | `secret_ids` | the routes that generate, look up and destroy secret IDs |
 //!
 //! May depend on `conclave-vault` and the crates below it, never on another secrets engine or auth method.
 
@@ -88,7 +89,7 @@ async fn login(call: PublicCall, body: Body) -> Result<Answer, Refusal> {
     let (home, deadline, from) = (address.home(), edge.deadline(), caller.remote.ip());
     let unknown = || invalid("invalid role or secret ID");
     let Some((role_name, mut role)) = role_of(&edge, &address, &role_id, deadline).await? else {
-        // Not what was said: it may be a secret-id, by mistake.
+        // The submitted role ID is not audited: it may be a secret ID that was sent by mistake.
         return Err(refused(&edge, &caller, &address, "an unknown role", unknown()).await);
     };
     let mut presented = None;
@@ -108,7 +109,7 @@ async fn login(call: PublicCall, body: Body) -> Result<Answer, Refusal> {
         }
     }
     if check_source(&role.record, presented.as_ref(), from).is_err() {
-        // The role may be bound to others since, as another node knows.
+        // This node's copy of the role may be stale, so check again after a read barrier.
         let name = names::record(&address, &role_name);
         let present = standing::find_now::<Role>(&edge, home, name, deadline).await?;
         let is_the_same = |present: &standing::Found<Role>| {
@@ -124,20 +125,20 @@ async fn login(call: PublicCall, body: Body) -> Result<Answer, Refusal> {
         }
     }
     let who = logged_in(role_name.clone(), &role.record, presented.as_ref());
-    // Where uses are counted, one is spent in the very command that makes the token.
+    // A limited-use secret ID spends its use in the same command that creates the token.
     let presented = presented.map(|secret_id| Presented {
         lease: secret_id.id,
         is_counted: secret_id.uses_left.is_some(),
     });
     caller.basis = role.basis(&edge, home, presented);
     match issue(&edge, &caller, &address, who).await {
-        // Others were faster, or the role is gone. It is recorded already.
+        // Other logins used up the secret ID, or the role was deleted. The denial is already audited.
         Err(Refusal::Operation(OperationError::Denied)) => Err(unknown()),
         issued => issued,
     }
 }
 
-/// The role that has this id, and its name.
+/// Finds the role with this role ID, and its name.
 async fn role_of(
     edge: &Edge,
     address: &Address,
@@ -172,7 +173,7 @@ fn login_role<'a>(
     })
 }
 
-/// Whether one can log in from there.
+/// Checks the client's address against the CIDRs of the secret ID and the role.
 fn check_source(role: &Role, presented: Option<&Lease<SecretId>>, from: IpAddr) -> Result<(), Refusal> {
     let refuse = |what: &str| {
         let message =
@@ -181,7 +182,7 @@ fn check_source(role: &Role, presented: Option<&Lease<SecretId>>, from: IpAddr) 
     };
     if let Some(secret_id) = presented {
         let bound_to = &secret_id.content.bound_to;
-        // The role may have been bound to others since.
+        // The role's CIDRs may have changed since the secret ID was generated.
         if !networks::are_within(bound_to, &role.bound_to) || !networks::include(bound_to, from) {
             return refuse("secret ID");
         }

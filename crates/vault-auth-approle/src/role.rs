@@ -1,4 +1,4 @@
-//! A role: what programs log in as, by its id and by one of its secret-ids.
+//! The stored form and the settings of an AppRole role.
 
 use conclave_catalog::registry::Record;
 use conclave_cluster::model::LeaseId;
@@ -22,29 +22,29 @@ use serde_json::{Value, json};
 use std::{borrow::Cow, collections::BTreeMap};
 use zeroize::Zeroizing;
 
-/// A role as it is kept. What a later build adds has a default.
+/// A stored role. Fields added later need a default.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
 pub(super) struct Role {
-    /// By which programs name it.
+    /// The role ID that a login presents.
     pub(super) id: String,
-    /// Random, for good: no other role ever has the same, also one that is made anew with this name.
+    /// Random and immutable. It distinguishes this role from a deleted or future one of the same name.
     pub(super) key: String,
-    /// On what its secret-ids hang.
+    /// The parent lease of the role's secret IDs.
     pub(super) anchor: Option<LeaseId>,
-    /// Whether a secret-id has to be presented.
+    /// Whether a login needs a secret ID.
     pub(super) binds_secret_id: bool,
-    /// From where programs can log in; none: from everywhere.
+    /// The networks from which logins are allowed. Empty means any.
     pub(super) bound_to: Vec<IpNet>,
-    /// How often a secret-id can be used; 0: that is not counted.
+    /// The number of logins that a secret ID allows. 0 means unlimited.
     pub(super) secret_id_uses: u32,
-    /// How many milliseconds one lives; 0: it does not end.
+    /// A secret ID's TTL. 0 means that it does not expire.
     pub(super) secret_id_ttl_ms: u64,
-    /// That nothing of them leaves the cluster. It is only remembered: nothing does.
+    /// `local_secret_ids`. It has no effect, because nothing is replicated to other clusters.
     pub(super) are_secret_ids_local: bool,
     pub(super) parameters: TokenParameters,
 }
 
-/// Which role has an id.
+/// An index record from a role ID to the role's name.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
 pub(super) struct RoleOfId {
     pub(super) role: String,
@@ -82,7 +82,7 @@ impl Record for RoleOfId {
     }
 }
 
-/// The names without `token_` that are known here too.
+/// The deprecated token field names that AppRole accepts.
 const FORMER: [Former; 2] = [Former::Period, Former::Policies];
 
 const BIND_SECRET_ID: &str = "bind_secret_id";
@@ -153,7 +153,7 @@ impl Role {
         [SETTINGS.fields(), TokenParameters::fields(&FORMER)].concat()
     }
 
-    /// A new one, of which nothing is said yet.
+    /// A role with default settings.
     pub(super) fn new(id: String, key: String) -> Self {
         Self {
             id,
@@ -168,7 +168,7 @@ impl Role {
         }
     }
 
-    /// Takes over what a request says, and leaves the rest as it is.
+    /// Stores what the request sets and leaves the rest unchanged.
     pub(super) fn update(&mut self, fields: &Fields, is_new: bool) -> Result<(), Refusal> {
         self.take(fields, is_new)?;
         if !self.binds_secret_id && self.bound_to.is_empty() && self.parameters.bound_cidrs.is_empty() {
@@ -177,7 +177,7 @@ impl Role {
         Ok(())
     }
 
-    /// Whether a request says nothing wrong, whatever the role is.
+    /// Validates the fields that do not depend on the stored role.
     pub(super) fn check(fields: &Fields) -> Result<(), Refusal> {
         Self::new(String::new(), String::new()).take(fields, true)
     }
@@ -190,14 +190,14 @@ impl Role {
         self.parameters.update(fields, &FORMER)
     }
 
-    /// As a reading shows it.
+    /// The role as a read returns it.
     pub(super) fn shown(&self) -> BTreeMap<&'static str, Value> {
         let mut shown = self.parameters.shown();
         shown.extend(SETTINGS.render(self));
         shown
     }
 
-    /// Where its secret-ids lie, which are listed by role.
+    /// The storage path of the role's secret IDs. Each role has its own, so that they can be listed by role.
     pub(super) fn shelf(&self, home: &NamespacePath) -> Result<NamespacePath, NameError> {
         let key = &self.key;
         match home.as_str() {
@@ -206,13 +206,13 @@ impl Role {
         }
     }
 
-    /// What the holder of a secret-id is known by. So it counts for this role alone.
+    /// The credential under which a secret ID's lease is found. It includes the role's key, so it is valid
+    /// for this role only.
     pub(super) fn bearer(&self, secret_id: &str) -> Zeroizing<String> {
         Zeroizing::new(format!("{}/{secret_id}", self.key))
     }
 }
 
-/// The longest id of a role, in bytes.
 const ID_BYTES_MAX: usize = 4096;
 
 /// A role ID, without the white space around it.
@@ -262,12 +262,12 @@ impl Codec for CidrList {
     }
 }
 
-/// A part of a role that has a path of its own.
+/// A setting of a role that also has a path of its own.
 pub(super) struct Part {
     pub(super) route: &'static str,
-    /// What bodies and answers have of the role there: first as it is called today, then formerly.
+    /// The field names at that path: the current one, then any deprecated one.
     pub(super) names: &'static [&'static str],
-    /// What it is where nothing is said, as a body.
+    /// A request body that resets the setting to its default.
     pub(super) unsaid: &'static str,
     pub(super) about: &'static str,
 }
@@ -286,7 +286,7 @@ const fn part(
     }
 }
 
-/// All of them that can be read, written and taken back.
+/// The settings that can be read, written and reset at their own paths.
 pub(super) const PARTS: [Part; 11] = [
     part(
         "/approle/role/{name}/policies",
@@ -357,14 +357,14 @@ pub(super) const PARTS: [Part; 11] = [
 ];
 
 impl Part {
-    /// The part that the path of a request ends with.
+    /// Finds the setting by the last segment of a request's path.
     pub(super) fn of(path: &str) -> Result<&'static Self, Refusal> {
         let last = |path: &str| path.rsplit('/').next().map(str::to_owned);
         let part = PARTS.iter().find(|part| last(part.route) == last(path));
         part.ok_or(Refusal::UnsupportedPath)
     }
 
-    /// What a role says of it.
+    /// The setting as a read returns it.
     pub(super) fn shown(&self, role: &Role) -> BTreeMap<&'static str, Value> {
         let mut shown = role.shown();
         shown.insert(BOUND_CIDR_LIST, CidrList::render(&role.bound_to));
@@ -372,7 +372,7 @@ impl Part {
         shown
     }
 
-    /// What bodies say of it.
+    /// The request fields.
     pub(super) fn fields(&self) -> Vec<Field> {
         let mut fields = Role::fields();
         fields.retain(|field| self.names.contains(&field.name));

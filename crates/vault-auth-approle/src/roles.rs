@@ -1,4 +1,4 @@
-//! The roles: made, changed, shown and taken away, whole or by their parts.
+//! The routes that create, read, update and delete AppRole roles and their individual settings.
 
 use super::role::{PARTS, Part, ROLE_ID, Role, RoleOfId};
 use conclave_api::{Answer, Edge};
@@ -29,7 +29,6 @@ use conclave_vault::{
 };
 use std::{collections::BTreeMap, sync::Arc};
 
-/// Their paths.
 pub(super) fn routes() -> Vec<(&'static str, At)> {
     use Action::{Delete, Info, List, Put};
     let all = || At::new("The names of all roles.").list(List, records::list::<Role>);
@@ -115,7 +114,7 @@ async fn delete_part(call: Call, name: Rest) -> Result<Answer, Refusal> {
     change(&call, &name, &fields, IfMissing::Leave).await
 }
 
-/// With a role all its secret-ids end.
+/// Deletes a role and revokes all its secret IDs.
 async fn delete(call: Call, name: Rest) -> Result<Answer, Refusal> {
     let (home, name) = (call.home(), names::record(&call.address, &named(&name)?));
     let what = format!("{} {name}", Role::KIND);
@@ -139,7 +138,7 @@ async fn delete(call: Call, name: Rest) -> Result<Answer, Refusal> {
     Ok(envelope::done(&call.caller, &[]))
 }
 
-/// What is to be done where there is no such role.
+/// What a change does if the role does not exist.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum IfMissing {
     Make,
@@ -200,7 +199,7 @@ pub(super) async fn change(
     }
 }
 
-/// Whether a lease lives, as this node has applied it. One that cannot be read is taken for dead.
+/// Whether a lease is valid in this node's applied state. An unreadable one counts as invalid.
 pub(super) fn lives(edge: &Edge, lease: LeaseId) -> bool {
     let view = edge.cluster.view();
     let found = view.lease(lease, view.time_ms());
@@ -221,7 +220,7 @@ fn anchor(edge: &Edge, address: &Address) -> Result<(LeaseId, Operation), Operat
         .granting(&keyring, address.home(), &Names::random(""), &new))
 }
 
-/// These fields of a body, which must have at least one of them.
+/// Selects the named fields of a body, which must have at least one of them.
 fn only(body: &Body, names: &[&str]) -> Result<Fields, Refusal> {
     let selected = Fields::read(body)?.only(names);
     selected.ok_or_else(|| invalid(format!("missing {}", names[0])))

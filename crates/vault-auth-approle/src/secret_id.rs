@@ -1,4 +1,5 @@
-//! A secret-id: what a program presents beside its role's id. It is a lease, which hangs on the role.
+//! The stored form of a secret ID, which an application presents with its role ID. It is a child lease of its
+//! role.
 
 use super::role::{ROLE_NAME, Role};
 use base64::{Engine, prelude::BASE64_STANDARD};
@@ -18,16 +19,16 @@ use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// What is said of one beside what its lease says. What a later build adds has a default.
+/// The content of a secret ID's lease. Fields added later need a default.
 #[derive(Serialize, Deserialize)]
 pub(super) struct SecretId {
-    /// Pairs that its tokens get too.
+    /// Metadata that is copied to its tokens.
     pub(super) metadata: BTreeMap<String, String>,
-    /// From where one can log in with it; none: from everywhere.
+    /// The networks from which it can log in. Empty means any.
     pub(super) bound_to: Vec<IpNet>,
-    /// From where its tokens can be used, in place of what its role says; none: as that says.
+    /// The networks from which its tokens can be used. Empty means the role's setting.
     pub(super) tokens_bound_to: Vec<IpNet>,
-    /// How many milliseconds it lives; 0: as long as its role.
+    /// 0 means that it is valid as long as its role exists.
     pub(super) ttl_ms: u64,
 }
 
@@ -41,7 +42,7 @@ const TOKEN_BOUND_CIDRS: &str = "token_bound_cidrs";
 const NUM_USES: &str = "num_uses";
 const TTL: &str = "ttl";
 
-/// What bodies say of a new one.
+/// The fields of a request that generates a secret ID.
 pub(super) const FIELDS: [Field; 6] = [
     ROLE_NAME,
     field(
@@ -71,10 +72,9 @@ pub(super) const FIELDS: [Field; 6] = [
     ),
 ];
 
-/// The most bytes of what is said of one.
 const METADATA_BYTES_MAX: usize = 16 * 1024;
 
-/// What a request says of a new one.
+/// A request to generate a secret ID.
 pub(super) struct Said {
     metadata: BTreeMap<String, String>,
     bound_to: Vec<IpNet>,
@@ -94,7 +94,8 @@ impl Said {
         })
     }
 
-    /// The secret-id, within what its role allows. Answers its uses too, 0 where they are not counted.
+    /// Checks the request against the role's limits. Returns the secret ID and its number of uses, 0 for
+    /// unlimited.
     pub(super) fn within(self, role: &Role) -> Result<(SecretId, u32), Refusal> {
         let uses = self.uses.unwrap_or(role.secret_id_uses);
         if is_more(uses.into(), role.secret_id_uses.into()) {
@@ -131,12 +132,12 @@ impl Said {
     }
 }
 
-/// Where 0 is without limit.
+/// Whether a requested value exceeds a limit, where 0 means unlimited.
 fn is_more(said: u64, allowed: u64) -> bool {
     allowed > 0 && (said == 0 || said > allowed)
 }
 
-/// An object in a text, which may come in base64, or pairs like `a=b,c=d`.
+/// Parses metadata: a JSON object in a string, or pairs such as `a=b,c=d`. Either may be in base64.
 fn metadata(text: &str) -> Result<BTreeMap<String, String>, Refusal> {
     let wrong = |reason: &str| Err(Refusal::field(METADATA, reason));
     if text.len() > METADATA_BYTES_MAX {
@@ -171,7 +172,7 @@ fn metadata(text: &str) -> Result<BTreeMap<String, String>, Refusal> {
     }
 }
 
-/// What is said of one that is there.
+/// A secret ID as a lookup returns it.
 #[derive(Serialize)]
 pub(super) struct Shown<'a> {
     cidr_list: Vec<String>,
@@ -193,7 +194,7 @@ impl<'a> Shown<'a> {
         Self {
             cidr_list: shown(&content.bound_to),
             creation_time: made.clone(),
-            // Go's time that is none.
+            // Go's zero time.
             expiration_time: ends_ms.map_or_else(|| "0001-01-01T00:00:00Z".to_owned(), times::time),
             last_updated_time: made,
             metadata: &content.metadata,
@@ -205,7 +206,7 @@ impl<'a> Shown<'a> {
     }
 }
 
-/// The secret-id that somebody chose.
+/// Reads the `secret_id` field of a request.
 pub(super) fn chosen(fields: &Fields) -> Result<zeroize::Zeroizing<String>, Refusal> {
     let chosen = fields.string("secret_id")?;
     let chosen = chosen.filter(|chosen| !credential::trim(chosen).is_empty());

@@ -1,4 +1,4 @@
-//! The secret-ids of a role: made, looked at and destroyed, by themselves or by their accessors.
+//! The routes that generate, list, look up and destroy a role's secret IDs, by value or by accessor.
 
 use super::{
     role::Role,
@@ -31,7 +31,6 @@ use serde::Serialize;
 use std::sync::Arc;
 use zeroize::Zeroizing;
 
-/// Their paths.
 pub(super) fn routes() -> Vec<(&'static str, At)> {
     use Action::{Grant, Info, List, Revoke};
     let all = || {
@@ -113,7 +112,8 @@ async fn grant(
     let said = Said::read(fields)?;
     let (mut role, mut shelf) = role(call, name).await?;
     if role.anchor.is_none_or(|anchor| !lives(&call.edge, anchor)) {
-        // Its mount was disabled and restored: all that hung on that has ended.
+        // The mount was disabled and restored, which revoked the role's anchor. Rewriting the role creates a
+        // new one.
         let nothing = Fields::read(b"")?;
         change(call, name, &nothing, IfMissing::Refuse).await?;
         (role, shelf) = self::role(call, name).await?;
@@ -221,7 +221,8 @@ fn accessor(body: &Body) -> Result<Zeroizing<String>, Refusal> {
     accessor.ok_or_else(|| invalid("missing secret_id_accessor"))
 }
 
-/// The role that a path names, as it is now, and where its secret-ids lie.
+/// Reads the role that a path names after a read barrier, and returns it with the storage path of its secret
+/// IDs.
 async fn role(call: &Call, name: &Rest) -> Result<(Arc<Role>, NamespacePath), Refusal> {
     let name = names::record(&call.address, &named(name)?);
     let role = standing::find_now::<Role>(&call.edge, call.home(), name, call.deadline()).await?;
@@ -235,7 +236,7 @@ async fn find(call: &Call, shelf: &NamespacePath, by: By<'_>) -> Result<Option<L
     Ok(call.edge.leases.find_now(shelf, by, call.deadline()).await?)
 }
 
-/// Records that somebody asked for a secret-id which is not there: that too tells something.
+/// Audits a lookup of a secret ID that does not exist, because that result is information too.
 async fn record_absence(call: &Call, name: &Rest) -> Result<(), Refusal> {
     let what = format!("a secret-id that {} does not have", name.as_str());
     Ok(call.look(&what).await?)
@@ -250,7 +251,7 @@ async fn show(call: &Call, found: &Lease<SecretId>) -> Result<Answer, Refusal> {
 async fn revoke(call: &Call, found: &Lease<SecretId>) -> Result<Answer, Refusal> {
     let (leases, deadline) = (&call.edge.leases, call.deadline());
     match leases.revoke(&call.caller, found, false, deadline).await {
-        // Somebody else did, or it was used up.
+        // It was revoked or used up concurrently.
         Ok(()) | Err(OperationError::NotFound) => Ok(envelope::done(&call.caller, &[])),
         Err(error) => Err(error.into()),
     }
