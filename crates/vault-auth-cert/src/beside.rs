@@ -1,5 +1,5 @@
-//! What a mount has beside its roles, once. A login is judged by it too: when the token is made it has to be as it was, or
-//! still not there.
+//! Mount-wide records that a certificate login depends on: the configuration and the CRLs. When the token is
+//! issued, each must be unchanged, or still absent.
 
 use conclave_api::Edge;
 use conclave_catalog::registry::{Record, Seen};
@@ -12,7 +12,7 @@ use futures::future::BoxFuture;
 use std::sync::Arc;
 use tokio::time::Instant;
 
-/// Such a record, as it was found.
+/// A mount-wide record as a login found it.
 pub(super) struct Beside<R> {
     /// Its name in the registry.
     name: String,
@@ -21,7 +21,7 @@ pub(super) struct Beside<R> {
 }
 
 impl<R: Record + Default + PartialEq> Beside<R> {
-    /// The one of this name, as this node has applied it by now.
+    /// Reads the record from this node's applied state.
     pub(super) async fn look(
         edge: &Edge,
         home: &NamespacePath,
@@ -37,12 +37,12 @@ impl<R: Record + Default + PartialEq> Beside<R> {
         })
     }
 
-    /// What it says, or what holds where there is none.
+    /// The record, or its default if there is none.
     pub(super) fn said(&self) -> Arc<R> {
         self.record.clone().unwrap_or_default()
     }
 
-    /// The basis of a call that was judged by it as well.
+    /// Adds the precondition that this record is unchanged.
     pub(super) fn and(self, basis: Basis, edge: &Arc<Edge>, home: &NamespacePath) -> Basis {
         let unchanged = self.unchanged;
         let judge = StillSame {
@@ -68,7 +68,7 @@ impl<R: Record + Default + PartialEq> Judge for StillSame<R> {
             let now = Beside::<R>::look(&self.edge, &self.home, name, deadline).await;
             let now = now.map_err(unjudged)?;
             if now.record != self.found.record {
-                // That is nobody's fault: the same login may be right by what it says now.
+                // This is not a denial: a retry may succeed with the changed record.
                 return Err(Unjudged::Changed);
             }
             Ok(Judgement {

@@ -1,4 +1,4 @@
-//! What a certificate says of its holder.
+//! Extracts the names and extensions of a client certificate.
 
 use conclave_raft::transport::certificates::Fingerprint;
 use std::collections::BTreeMap;
@@ -9,17 +9,17 @@ use x509_parser::{
     x509::AttributeTypeAndValue,
 };
 
-/// A certificate in words.
+/// The fields of a client certificate, as text.
 #[derive(Default)]
 pub(super) struct Certificate {
-    /// Empty: it has none.
+    /// Empty if the subject has none.
     pub(super) common_name: String,
     pub(super) organizations: Vec<String>,
     pub(super) organizational_units: Vec<String>,
     pub(super) dns_names: Vec<String>,
     pub(super) emails: Vec<String>,
     pub(super) uris: Vec<String>,
-    /// What extensions say, by their numbers. What is no text is empty.
+    /// The values of extensions by OID. A value that is not a string is empty.
     pub(super) extensions: BTreeMap<String, String>,
     serial_number: String,
     subject_key_id: String,
@@ -27,14 +27,14 @@ pub(super) struct Certificate {
     fingerprint: String,
 }
 
-/// Under which name a token says by which certificate it was given.
+/// The token metadata key for the fingerprint of the certificate that logged in.
 const FINGERPRINT: &str = "fingerprint";
 
 impl Certificate {
-    /// Reads one.
+    /// Parses a DER certificate.
     ///
     /// # Errors
-    /// Why it does not tell who its holder is.
+    /// The certificate is malformed, or has more than one common name.
     pub(super) fn read(der: &[u8]) -> Result<Self, &'static str> {
         const UNREADABLE: &str = "the client certificate cannot be read";
         let (_, read) = X509Certificate::from_der(der).map_err(|_| UNREADABLE)?;
@@ -81,10 +81,11 @@ impl Certificate {
         }
     }
 
-    /// By which its holder is known for good: the common name, or the first other one that it has.
+    /// The entity alias name: the common name, or otherwise the first SAN with its type as a prefix.
     ///
     /// # Errors
-    /// It has none, or a common name that poses as another's URI: many authorities sign any.
+    /// The certificate has no name, or its common name imitates a prefixed SAN. Many CAs sign any common
+    /// name.
     pub(super) fn alias(&self) -> Result<String, &'static str> {
         let others = [
             ("uri:", &self.uris),
@@ -105,7 +106,7 @@ impl Certificate {
             .ok_or("missing name in alias: the client certificate has neither a common name nor another")
     }
 
-    /// What is said of a token that it gets as this role: with what these extensions say, by their numbers.
+    /// The token metadata for a login with this role, including the extensions with these OIDs.
     pub(super) fn metadata(&self, role: &str, extensions: &[String]) -> BTreeMap<String, String> {
         let said = [
             ("cert_name", role),
@@ -117,20 +118,20 @@ impl Certificate {
         ];
         let extensions = extensions.iter().filter_map(|number| {
             let said = self.extensions.get(number)?;
-            // Placeholders in policies have dots between their parts.
+            // Policy templates use dots as separators.
             Some((number.replace('.', "-"), said.clone()))
         });
         let said = said.map(|(name, said)| (name.to_owned(), said.to_owned()));
         said.into_iter().chain(extensions).collect()
     }
 
-    /// Whether a token was given by this very certificate, by what is said of that.
+    /// Whether a token with this metadata was issued for this certificate.
     pub(super) fn made(&self, metadata: &BTreeMap<String, String>) -> bool {
         metadata.get(FINGERPRINT) == Some(&self.fingerprint)
     }
 }
 
-/// `None`: one is no text.
+/// Returns `None` if any value is not a string.
 fn texts<'a, 'b: 'a>(names: impl Iterator<Item = &'a AttributeTypeAndValue<'b>>) -> Option<Vec<String>> {
     names.map(|name| text(name.attr_value())).collect()
 }
@@ -141,7 +142,7 @@ fn in_words(extension: &X509Extension<'_>) -> (String, String) {
     (extension.oid.to_id_string(), said.unwrap_or_default())
 }
 
-/// The text that something is, if it is one.
+/// Decodes an ASN.1 string.
 fn text(value: &Any<'_>) -> Option<String> {
     match value.tag() {
         Tag::Utf8String
@@ -170,7 +171,7 @@ pub(super) mod tests {
     use super::*;
     use rcgen::{CertificateParams, CustomExtension, DnType, KeyPair, SanType, SerialNumber};
 
-    /// One that says all that there is to say.
+    /// A certificate with all supported fields.
     pub(crate) fn certificate() -> Certificate {
         let mut params = CertificateParams::default();
         params.serial_number = Some(SerialNumber::from(1_000_000_u64));
@@ -227,7 +228,7 @@ pub(super) mod tests {
         certificate.common_name.clear();
         let alias = certificate.alias().unwrap();
         assert_eq!(alias, "uri:spiffe://a/web");
-        // Nobody else is, by a common name.
+        // A common name cannot imitate that alias.
         certificate.common_name = alias;
         assert!(certificate.alias().is_err() && Certificate::default().alias().is_err());
     }

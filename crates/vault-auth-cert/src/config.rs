@@ -1,4 +1,4 @@
-//! What holds for all of a mount.
+//! `config`: the mount-wide settings of the certificate auth method.
 
 use super::beside::Beside;
 use conclave_api::{Answer, Edge};
@@ -24,7 +24,6 @@ use serde_json::json;
 use tokio::time::Instant;
 use zeroize::Zeroizing;
 
-/// Its path.
 pub(super) fn route() -> (&'static str, At) {
     let at = At::new("What holds for all logins by certificate there.")
         .read(Action::Info, read)
@@ -72,7 +71,7 @@ const SETTINGS: Table<Config> = Table::new(&[
     .informational(),
 ]);
 
-/// The configuration of a mount. What a later build adds has a default.
+/// The configuration of a mount. Fields added later need a default.
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Config {
@@ -99,7 +98,7 @@ impl Record for Config {
 }
 
 impl Config {
-    /// That of a mount.
+    /// Reads a mount's configuration.
     pub(super) async fn of(
         edge: &Edge,
         home: &NamespacePath,
@@ -121,7 +120,7 @@ impl Config {
     }
 }
 
-/// The name of the record, after its mount's.
+/// The record's name, below the mount's accessor.
 const RECORD: &str = "config";
 
 async fn read(call: Call) -> Result<Answer, Refusal> {

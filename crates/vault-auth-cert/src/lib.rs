@@ -1,17 +1,17 @@
-//! Logins by client certificate: whoever shows one for which a role speaks gets a token. The handshake lets such certificates
-//! through and knows nobody by them (`crates/identity/src/vouching.rs`); here the role decides, as it is when the login comes.
+//! The TLS certificate auth method. A client gets a token if a role trusts its certificate.
 //!
-//! | file          | idea                                                       |
-//! |---------------|-------------------------------------------------------------|
-//! | `certificate` | what a certificate says of its holder                       |
-//! | `role`        | whose certificates count, and what they have to say         |
-//! | `roles`       | roles made, changed, shown and taken away                   |
-//! | `revoked`     | certificates that count no more, by the lists that say so   |
-//! | `config`      | what holds for all of a mount                               |
-//! | `beside`      | that the last two are the same still when the token is made |
-//! | `shown`       | what the client of a request showed                         |
-//! | `login`       | all of that together                                        |
-//! | `renewal`     | and once more when its token is renewed                     |
+//! The handshake accepts such certificates without deriving a principal from them (`conclave-identity`). The
+//! role decides at login, as it is at that time.
+//!
+//! | module | purpose |
+//! |---|---|
+//! | `certificate` | the names and extensions of a client certificate |
+//! | `role`, `roles` | trusted certificates and their constraints, and the routes for them |
+//! | `crls` | certificate revocation lists |
+//! | `config` | mount-wide settings |
+//! | `mount_record` | requires that settings and CRLs are unchanged when the token is issued |
+//! | `client_chain` | the certificates that a client presented |
+//! | `login`, `renewal` | the checks at login and at token renewal |
 //!
 //! May depend on `conclave-vault` and the crates below it, never on another secrets engine or auth method.
 

@@ -1,4 +1,4 @@
-//! Logins with the certificate that the connection showed.
+//! Logs in with the client certificate of the TLS connection.
 
 use super::{
     certificate::Certificate,
@@ -25,7 +25,6 @@ use conclave_vault::{
 use std::{collections::BTreeMap, sync::Arc};
 use tokio::time::Instant;
 
-/// Its path.
 pub(super) fn route() -> (&'static str, At) {
     let at = At::new("Gives a token to whoever shows a certificate for which a role speaks.")
         .write(Action::Login, login)
@@ -38,7 +37,7 @@ pub(super) fn route() -> (&'static str, At) {
     ("/cert/login", at)
 }
 
-/// So many roles are tried where none is named.
+/// The maximum number of roles that are tried if the login names none.
 const TRIED_MAX: usize = 1_000;
 
 async fn login(call: PublicCall, shown: Shown, body: Body) -> Result<Answer, Refusal> {
@@ -53,7 +52,7 @@ async fn login(call: PublicCall, shown: Shown, body: Body) -> Result<Answer, Ref
         .string("name")?
         .map(|name| name.to_lowercase());
     let name = name.filter(|name| !name.is_empty());
-    // A login that begins after something was changed is judged by that.
+    // A login must see every change that was acknowledged before it started.
     edge.cluster
         .read_barrier(deadline)
         .await
@@ -100,7 +99,7 @@ async fn login(call: PublicCall, shown: Shown, body: Body) -> Result<Answer, Ref
     issue(&edge, &caller, &address, who).await
 }
 
-/// Somebody who wants to log in.
+/// A login attempt.
 struct Attempt<'a> {
     edge: &'a Edge,
     address: &'a Address,
@@ -111,7 +110,7 @@ struct Attempt<'a> {
 }
 
 impl Attempt<'_> {
-    /// The role of this name, or the first one, if it lets them in; else why not.
+    /// Returns the named role, or otherwise the first one, if it accepts the certificate.
     async fn role(&self, name: Option<String>) -> Result<Result<(String, Found<Role>), NotLetIn>, Refusal> {
         if self.shown.is_revoked(self.edge, self.deadline).await? {
             return Ok(Err(NotLetIn::revoked()));
@@ -133,7 +132,8 @@ impl Attempt<'_> {
         Ok(judged.map(|()| (name, role)))
     }
 
-    /// The name of the first role that lets them in: of those that mean one client alone, then of all others.
+    /// The name of the first role that accepts the certificate. Roles for a single client come before roles
+    /// for a CA.
     async fn first(&self) -> Result<Result<String, NotLetIn>, Refusal> {
         let (certificate, chain) = (self.certificate.clone(), self.shown.chain().clone());
         let revoked = self.revoked.clone();
@@ -154,7 +154,7 @@ impl Attempt<'_> {
         for judged in tried.picked {
             match judged {
                 Ok(found) => first = first.into_iter().chain([found]).min(),
-                // Whoever is known lacks only the right name.
+                // A name mismatch is the most useful reason, so it is not overwritten.
                 Err(other) if !matches!(why, NotLetIn::Names) => why = other,
                 Err(_) => {}
             }

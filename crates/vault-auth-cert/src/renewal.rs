@@ -1,5 +1,5 @@
-//! Renewing a token that was given for a certificate: whoever asks has to show that again, and its role has to let them in
-//! still.
+//! Renewal of a token from a certificate login. The caller must present the same certificate, and the role
+//! must still accept it.
 
 use super::{
     certificate::Certificate,
@@ -14,10 +14,10 @@ use conclave_vault::{
     logins::{Renewal, TokenParameters, standing, within_change},
 };
 
-/// What a role says of its tokens now. `None`: there is none any more.
+/// The role's current token settings. `None` if it was deleted.
 ///
 /// # Errors
-/// Invalid: another certificate was shown, or none, or the role does not let its holder in any more.
+/// `Invalid` if the caller presented no certificate or a different one, or the role no longer accepts it.
 pub(super) async fn parameters(renewal: Renewal<'_>) -> Result<Option<TokenParameters>, OperationError> {
     let Renewal {
         edge,

@@ -1,5 +1,7 @@
-//! Certificates that count no more, by the lists that their authorities publish (CRLs). Somebody has to bring these: nodes
-//! fetch nothing. A list holds on beyond its own end, until it is replaced or taken away.
+//! `crls`: the certificate revocation lists of a mount.
+//!
+//! An operator must upload them, because nodes fetch none. A CRL stays in effect after its `nextUpdate`,
+//! until it is replaced or deleted.
 
 use super::beside::Beside;
 use conclave_api::{Answer, Edge};
@@ -37,7 +39,6 @@ use x509_parser::{
 };
 use zeroize::Zeroizing;
 
-/// Their paths.
 pub(super) fn routes() -> Vec<(&'static str, At)> {
     let of_all = || At::new("The names of all revocation lists.").list(Action::List, list);
     let of_one = At::new("A list of certificates by which nobody logs in any more.")
@@ -64,23 +65,22 @@ const FIELDS: [Field; 2] = [
     .rejected_by_handler(),
 ];
 
-/// All lists of a mount, by their names: one record, since each login looks at all of them.
+/// All CRLs of a mount, by name. They are one record, because every login checks all of them.
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct Lists(BTreeMap<String, List>);
 
-/// What an authority revoked.
+/// The certificates that one CA revoked.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
 struct List {
-    /// Its name, as it is encoded: others may have given out the same numbers.
+    /// The CA's DER-encoded name. Serial numbers are unique only per issuer.
     issuer: Vec<u8>,
-    /// Numbers of certificates.
     serials: BTreeSet<Vec<u8>>,
 }
 
-/// The most bytes of all lists of a mount: some 45,000 certificates.
+/// The maximum size of all CRLs of a mount, enough for about 45,000 certificates.
 const BYTES_MAX: usize = 1 << 20;
 
-/// How they are written. The number tells a later build what follows.
+/// The version of the stored encoding.
 const FORMAT: u8 = 1;
 
 impl Record for Lists {
@@ -98,7 +98,7 @@ impl Record for Lists {
 }
 
 impl Lists {
-    /// Those of a mount.
+    /// Reads a mount's CRLs.
     pub(super) async fn of(
         edge: &Edge,
         home: &NamespacePath,
@@ -108,7 +108,7 @@ impl Lists {
         Beside::look(edge, home, format!("{accessor}/{RECORD}"), deadline).await
     }
 
-    /// Whether one has this certificate.
+    /// Whether any CRL lists this certificate.
     pub(super) fn have(&self, certificate: &[u8]) -> bool {
         if self.0.is_empty() {
             return false;
@@ -163,9 +163,9 @@ impl List {
     }
 }
 
-/// The extension of a list that says only what changed since another.
+/// The OID of the delta CRL indicator.
 const DELTA: &str = "2.5.29.27";
-/// The name of the record, after its mount's.
+/// The record's name, below the mount's accessor.
 const RECORD: &str = "lists";
 
 async fn list(call: Call) -> Result<Answer, Refusal> {
@@ -201,7 +201,7 @@ async fn write(call: Call, name: Rest, body: Body) -> Result<Answer, Refusal> {
         Ok(())
     })
     .await?;
-    // Some repeat what the path says.
+    // Some clients repeat the path's `name` in the body.
     let warnings = fields.unknown(&[CRL, URL, "name"]);
     Ok(envelope::done(&call.caller, &warnings))
 }
@@ -216,7 +216,7 @@ async fn delete(call: Call, name: Rest) -> Result<Answer, Refusal> {
     Ok(envelope::done(&call.caller, &[]))
 }
 
-/// The lists, once it is recorded that somebody looks at them.
+/// Audits the lookup and reads the CRLs.
 async fn look(call: &Call, which: &str) -> Result<Arc<Lists>, Refusal> {
     let accessor = &call.address.mounted.mount.accessor;
     call.look(&format!("{} {accessor}: {which}", Lists::KIND)).await?;
@@ -230,7 +230,7 @@ async fn change(
 ) -> Result<(), Refusal> {
     let name = record(&call.address, RECORD);
     let change = |present: Result<Option<Arc<Lists>>, _>| {
-        // What does not open any more can be written anew.
+        // A corrupt record can be overwritten.
         let present = present.ok().flatten();
         let mut lists = present.map(|lists| Lists::clone(&lists)).unwrap_or_default();
         change(&mut lists).map_err(within_change)?;

@@ -1,4 +1,4 @@
-//! A role: whose certificates count, what they have to say, and which tokens their holders get.
+//! A certificate role: which certificates it trusts, the constraints on their names, and its token settings.
 
 use super::{certificate::Certificate, revoked::Lists};
 use conclave_catalog::registry::Record;
@@ -32,7 +32,7 @@ use x509_parser::{
 };
 use zeroize::Zeroizing;
 
-/// What is said of a role. What a later build adds has a default.
+/// A stored role. Fields added later need a default.
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Role {
@@ -45,7 +45,8 @@ pub(super) struct Role {
     ocsp_this_update_max_age_ms: u64,
 }
 
-/// What a certificate has to say: one of each list, unless that is empty. A star stands for any characters.
+/// Constraints on a client certificate. It must match one pattern of each non-empty list, where `*` matches
+/// any characters.
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Wanted {
@@ -56,9 +57,9 @@ pub(super) struct Wanted {
     allowed_uri_sans: Vec<String>,
     allowed_organizations: Vec<String>,
     allowed_organizational_units: Vec<String>,
-    /// All of them: a number, a colon, and what that extension says.
+    /// `OID:pattern` entries, all of which must match.
     required_extensions: Vec<String>,
-    /// It need not say these. What it says is said of its holder's token.
+    /// Not a constraint: the values of these extensions are copied into the token's metadata.
     pub(super) allowed_metadata_extensions: Vec<String>,
 }
 
@@ -66,7 +67,7 @@ const CERTIFICATE: &str = "certificate";
 pub(super) const ORGANIZATIONS: &str = "allowed_organizations";
 const REQUIRED: &str = "required_extensions";
 const METADATA: &str = "allowed_metadata_extensions";
-/// The most certificates that a role names, and their most bytes by PEM.
+/// The maximum number of certificates in a role, and their maximum size in PEM.
 const CERTIFICATES_MAX: usize = 16;
 const CERTIFICATES_BYTES_MAX: usize = 64 * 1024;
 
@@ -210,11 +211,11 @@ impl Record for Role {
     }
 }
 
-/// Why a role lets somebody not in.
+/// Why a role rejects a certificate.
 pub(super) enum NotLetIn {
-    /// The certificate does not say what it has to.
+    /// The certificate does not satisfy the role's constraints.
     Names,
-    /// The role does not speak for it, for this reason.
+    /// The role does not trust the certificate, for this reason.
     Certificate(String),
 }
 
@@ -305,8 +306,8 @@ impl Role {
         Ok(warnings)
     }
 
-    /// The certificates that it names. Where the first is an authority's all count, else that one alone: who means one client
-    /// may give its whole chain.
+    /// The trusted certificates. If the first is a CA, all count. Otherwise only the first does, because a
+    /// role for one client may contain its whole chain.
     pub(super) fn certificates(&self) -> Result<Vec<CertificateDer<'static>>, String> {
         if self.certificate.len() > CERTIFICATES_BYTES_MAX {
             return Err(format!("it has more than {CERTIFICATES_BYTES_MAX} bytes"));
@@ -333,14 +334,14 @@ impl Role {
         Ok(certificates)
     }
 
-    /// Whether it means more than one client's own certificate.
+    /// Whether the role trusts a CA rather than one client's certificate.
     pub(super) fn speaks_for_others(&self) -> bool {
         let named = self.certificates().unwrap_or_default();
         named.first().is_some_and(|first| is_authority(first))
     }
 
-    /// Whether it lets in whoever shows this chain, which begins with that certificate. What is revoked or out of date counts
-    /// for nothing.
+    /// Checks a presented chain, whose first element is `certificate`. Revoked and expired certificates are
+    /// not trusted.
     pub(super) fn let_in(
         &self,
         certificate: &Certificate,
@@ -359,7 +360,7 @@ impl Role {
             );
             !is_dated && !revoked.have(certificate)
         });
-        // Another chain may lead round one that was revoked between them.
+        // Drop revoked intermediates instead of failing: another path to the CA may avoid them.
         let (own, between) = chain.split_at(chain.len().min(1));
         if own.iter().any(|own| revoked.have(own)) {
             return Err(NotLetIn::revoked());

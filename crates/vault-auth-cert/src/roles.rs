@@ -1,5 +1,5 @@
-//! Roles: made, changed, shown and taken away. Whose certificates they name is known to every node by the same command, for
-//! handshakes.
+//! The routes that create, read, update and delete certificate roles. The same command updates the index of
+//! trusted certificates that every node uses for TLS handshakes.
 
 use super::role::{ORGANIZATIONS, Role};
 use conclave_api::Answer;
@@ -22,7 +22,6 @@ use conclave_vault::{
 };
 use rustls_pki_types::CertificateDer;
 
-/// Their paths.
 pub(super) fn routes() -> Vec<(&'static str, At)> {
     use Action::{Delete, Info, List, Put};
     let of_all = || At::new("The names of all roles.").list(List, records::list::<Role>);
@@ -82,7 +81,8 @@ async fn delete(call: Call, name: Rest) -> Result<Answer, Refusal> {
     Ok(envelope::done(&call.caller, &[]))
 }
 
-/// A role as it is, and the certificates that it names. One that does not open any more can be written anew.
+/// The stored role and its certificates. A corrupt record is treated as absent, so that it can be
+/// overwritten.
 fn present(
     draft: &mut Draft<'_>,
     call: &Call,

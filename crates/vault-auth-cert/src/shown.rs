@@ -1,4 +1,4 @@
-//! What the client of a request showed in the handshake of its connection.
+//! The certificates that a request's client presented in the TLS handshake.
 
 use axum::extract::FromRequestParts;
 use conclave_api::Edge;
@@ -15,7 +15,7 @@ use tokio::time::Instant;
 const NONE_SHOWN: &str = "no client certificate found: the connection showed none. A client that chooses by the authorities \
                           which a node names (Java's, a browser) needs `tls.api_asks_for_any_certificate` there";
 
-/// The connection that a request came by.
+/// Extracts the certificate chain of a request's connection.
 pub(super) struct Shown(pub(super) Arc<ConnectionIdentity>);
 
 impl<S: Sync> FromRequestParts<S> for Shown {
@@ -27,7 +27,8 @@ impl<S: Sync> FromRequestParts<S> for Shown {
 }
 
 impl Shown {
-    /// The certificates that were shown, the client's own first. None: it showed none by which somebody could log in.
+    /// The chain, starting with the client's own certificate. Empty if it presented none that can be used to
+    /// log in.
     pub(super) fn chain(&self) -> &Arc<[CertificateDer<'static>]> {
         &self.0.for_logins
     }
@@ -41,7 +42,7 @@ impl Shown {
         self.chain().first().ok_or_else(|| invalid(NONE_SHOWN))
     }
 
-    /// Whether the cluster revoked it, perhaps while the connection was open.
+    /// Whether the cluster has revoked the client's certificate, possibly after the handshake.
     pub(super) async fn is_revoked(&self, edge: &Edge, deadline: Instant) -> Result<bool, OperationError> {
         if !edge.revocations.are_known(deadline).await {
             return Err(OperationError::NoMajority);
