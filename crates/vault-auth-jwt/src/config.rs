@@ -1,4 +1,4 @@
-//! Whose JWTs count in a mount: keys that were given, or those that a provider publishes.
+//! `config`: the keys that a JWT mount trusts, either static or published by a provider, and its OIDC client.
 
 use conclave_api::{Answer, Edge};
 use conclave_catalog::registry::Record;
@@ -27,7 +27,6 @@ use std::sync::Arc;
 use tokio::time::Instant;
 use zeroize::{Zeroize, ZeroizeOnDrop, Zeroizing};
 
-/// Its path.
 pub(super) fn route() -> (&'static str, At) {
     let at = At::new("Whose JWTs count.")
         .read(Action::Info, read)
@@ -194,7 +193,7 @@ impl Codec for Algorithms {
     }
 }
 
-/// The configuration of a mount. What a later build adds has a default.
+/// The configuration of a mount. Fields added later need a default.
 #[derive(Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Config {
@@ -245,7 +244,7 @@ impl Record for Config {
 }
 
 impl Config {
-    /// That of a mount.
+    /// Reads a mount's configuration.
     pub(super) async fn of(
         edge: &Edge,
         address: &Address,
@@ -255,7 +254,7 @@ impl Config {
         Ok(found.map(|found| found.record))
     }
 
-    /// Whose keys count.
+    /// The source of the keys that verify JWTs.
     pub(super) fn keys(&self) -> Result<Keys, Refusal> {
         if !self.public_keys.is_empty() {
             let keys = self.public_keys.iter().map(|key| PublicKey::from_pem(key));
@@ -284,7 +283,7 @@ impl Config {
         }
     }
 
-    /// By what JWTs may be signed that somebody has already.
+    /// The allowed signing algorithms for a JWT login.
     pub(super) fn algorithms(&self) -> &[Algorithm] {
         if self.algorithms.is_empty() {
             &Algorithm::ALL
@@ -293,7 +292,7 @@ impl Config {
         }
     }
 
-    /// As which client people are sent to the issuer. `None`: they are not.
+    /// The OIDC client. `None` if OIDC is not configured.
     pub(super) fn client<'a>(&'a self, at: &'a Published) -> Option<Client<'a>> {
         let algorithms = match &*self.algorithms {
             [] => &[Algorithm::Rs256],
@@ -308,7 +307,7 @@ impl Config {
         (!self.client_id.is_empty() && !self.discovery_url.is_empty()).then_some(client)
     }
 
-    /// Where the provider is asked.
+    /// The provider's JWKS or discovery URL.
     pub(super) fn published(&self) -> Result<Published, Refusal> {
         let site = |field, address, authority| {
             Site::new(address, authority)
@@ -395,7 +394,7 @@ impl Config {
         self.keys().map(drop)
     }
 
-    /// Whether the provider can be asked, where there is one.
+    /// Checks that every configured provider responds.
     async fn ask(&self, edge: &Edge, deadline: Instant) -> Result<(), ProviderError> {
         let (providers, mut checks) = (self.providers(), Vec::new());
         for at in &providers {
@@ -404,7 +403,7 @@ impl Config {
         try_join_all(checks).await.map(drop)
     }
 
-    /// What went wrong, in the words of whoever configures it.
+    /// Describes a failed check for the operator.
     fn unasked(&self, error: &ProviderError) -> String {
         let what = if !self.discovery_url.is_empty() {
             "oidc discovery"
@@ -414,7 +413,7 @@ impl Config {
         format!("error checking {what} URL: {error}")
     }
 
-    /// What whoever configures it should know.
+    /// Warnings about an insecure configuration.
     fn warnings(&self) -> Vec<String> {
         let is_safe = self.providers().iter().all(Published::is_encrypted);
         let warning = "the provider is asked without TLS: whoever sits between can log in as anybody";
@@ -426,7 +425,7 @@ const DISCOVERY_URL: &str = "oidc_discovery_url";
 const JWKS_URL: &str = "jwks_url";
 const JWKS_PAIRS: &str = "jwks_pairs";
 const PUBLIC_KEYS: &str = "jwt_validation_pubkeys";
-/// A JWT with an unknown key makes a node ask all of them.
+/// Limited because a JWT with an unknown key makes a node query all of them.
 const JWKS_PAIRS_MAX: usize = 16;
 
 fn authority_of(field: &str) -> &'static str {

@@ -1,14 +1,13 @@
-//! Logins by JWTs that others sign, and by their issuers themselves, to whom people go with a browser (OpenID Connect).
+//! The JWT and OIDC auth methods: a login with an existing JWT, or through an OpenID Connect provider.
 //!
-//! | file       | idea                                                                  |
-//! |------------|------------------------------------------------------------------------|
-//! | `config`   | whose JWTs count                                                       |
-//! | `role`     | what a JWT has to say, and what its holder gets for it                 |
-//! | `role_codecs` | the types of a role's fields                                        |
-//! | `template` | names of policies that are filled in from claims                       |
-//! | `who`      | whom a JWT makes its holder                                            |
-//! | `login`    | a JWT that somebody has already                                        |
-//! | `oidc`     | one that its issuer gives to whoever logs in there                     |
+//! | module | purpose |
+//! |---|---|
+//! | `config` | the trusted keys and the OIDC client |
+//! | `role`, `role_codecs` | the required claims and token settings, and their field types |
+//! | `template` | policy names with claims substituted into them |
+//! | `claim_mapping` | maps verified claims to an alias, groups and metadata |
+//! | `login` | the login with an existing JWT |
+//! | `oidc` | the browser and device flows |
 //!
 //! May depend on `conclave-vault` and the crates below it, never on another secrets engine or auth method.
 

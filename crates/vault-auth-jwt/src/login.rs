@@ -1,4 +1,4 @@
-//! Logins with a JWT that somebody has already.
+//! Logs in with a JWT that the caller already has.
 
 use super::{config::Config, role::Role, role_codecs::LoginKind, who::who};
 use conclave_api::{Answer, Edge};
@@ -19,7 +19,6 @@ use jiff::Timestamp;
 use std::{collections::BTreeMap, sync::Arc};
 use tokio::time::Instant;
 
-/// Its path.
 pub(super) fn route() -> (&'static str, At) {
     let at = At::new("Gives a token to whoever has a JWT that counts.")
         .write(Action::Login, login)
@@ -77,7 +76,7 @@ async fn login(call: PublicCall, body: Body) -> Result<Answer, Refusal> {
     }
 }
 
-/// The configuration of a mount, as it is now: a login that begins after it was changed is judged by the new one.
+/// Reads a mount's configuration after a read barrier, so that a login sees every acknowledged change.
 pub(super) async fn configured(
     edge: &Edge,
     address: &Address,
@@ -91,7 +90,7 @@ pub(super) async fn configured(
     config.ok_or_else(|| invalid("could not load configuration"))
 }
 
-/// The role that is meant.
+/// The requested role, or otherwise the default one, in lowercase.
 pub(super) fn role_name(said: Option<&str>, config: &Config) -> Result<String, Refusal> {
     let name = said
         .filter(|name| !name.is_empty())
@@ -126,7 +125,7 @@ async fn verified(
     };
     let now_s = Timestamp::now().as_second();
     expected.check(&claims, now_s).map_err(|error| wrong(&error))?;
-    // Made out for somebody else, perhaps.
+    // The JWT may have been issued for another service.
     if role.bound_audiences.is_empty() && claims.audiences().is_none_or(|audiences| !audiences.is_empty()) {
         return Err(invalid(
             "audience claim found in JWT but no audiences bound to the role",
@@ -135,7 +134,8 @@ async fn verified(
     Ok(claims)
 }
 
-/// The provider does not say what it should. Where it is and what is wrong stands in the log: the caller is nobody yet.
+/// The error for a provider that fails. Its URL and the cause go only to the log, because the caller is not
+/// authenticated.
 pub(super) fn unanswered() -> Refusal {
     Refusal::Provider(
         "the identity provider cannot be asked now, or gives no answer that can be used".to_owned(),

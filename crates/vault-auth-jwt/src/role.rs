@@ -1,4 +1,4 @@
-//! A role: what a JWT has to say to count for it, what is made of that, and which tokens its holders get.
+//! A JWT role: the claims that it requires, how it maps them to an identity, and its token settings.
 
 use super::{
     role_codecs::{BoundClaims, Callback, ClaimMappings, ClaimsType, Leeway, LoginKind, Seconds},
@@ -21,7 +21,7 @@ use serde_json::{Map, Value};
 use std::collections::BTreeMap;
 use zeroize::Zeroizing;
 
-/// What is said of a role. What a later build adds has a default.
+/// A stored role. Fields added later need a default.
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Role {
@@ -45,7 +45,7 @@ pub(super) struct Role {
     pub(super) poll_interval_s: u32,
     pub(super) max_age_s: u32,
     pub(super) are_policies_templates: bool,
-    /// Without effect, and shown as they were said.
+    /// These two have no effect. Reads return what was written.
     verbose_oidc_logging: bool,
     oidc_disable_confirmation: bool,
 }

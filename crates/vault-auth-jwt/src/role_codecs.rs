@@ -170,24 +170,24 @@ impl Codec for Seconds {
     }
 }
 
-/// How somebody logs in.
+/// A role's `role_type`.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum LoginKind {
-    /// With a JWT.
+    /// The caller presents a JWT.
     Jwt,
-    /// At its issuer.
+    /// The user logs in at the provider.
     #[default]
     Oidc,
 }
 
-/// How it is heard that somebody logged in at the issuer.
+/// A role's `callback_mode`: how the result of an OIDC login reaches the client.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum Callback {
-    /// The browser comes back to the program that sent it there.
+    /// The provider redirects the browser to the client.
     #[default]
     Client,
-    /// The program asks again and again, and the browser may be elsewhere.
+    /// The client polls, and the browser may be on another device.
     Device,
 }

@@ -1,20 +1,20 @@
-//! Names of policies with places in them that claims are filled into: `team-{{ .team }}`, `{{.realm.name}}`.
+//! Policy name templates, into which claims are substituted: `team-{{ .team }}`, `{{.realm.name}}`.
 
 use conclave_identity::jwt::Claims;
 use serde_json::Value;
 
-/// Such a name, read.
+/// A parsed policy name template.
 #[derive(PartialEq, Debug)]
 pub(super) struct Template<'a>(Vec<Part<'a>>);
 
 #[derive(PartialEq, Debug)]
 enum Part<'a> {
     Text(&'a str),
-    /// A claim, or one within others.
+    /// The path of a claim, which may be nested.
     Claim(Vec<&'a str>),
 }
 
-/// It is no such name.
+/// A policy name is not a valid template.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error(
     "failed to parse template policy: between {{{{ and }}}} stands the name of a claim after a point, and nothing else"
@@ -42,7 +42,7 @@ impl<'a> Template<'a> {
         Ok(Self(parts))
     }
 
-    /// With the claims filled in. `None`: one of them is not there, or no text or number.
+    /// Substitutes the claims. Returns `None` if one is missing, or is not a string, number or boolean.
     pub(super) fn filled(&self, claims: &Claims) -> Option<String> {
         let filled = self.0.iter().map(|part| match part {
             Part::Text(text) => Some((*text).to_owned()),

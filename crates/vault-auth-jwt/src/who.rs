@@ -1,4 +1,4 @@
-//! Whom a JWT that counts makes its holder, by what a role says.
+//! Checks a verified JWT's claims against a role, and maps them to an alias, groups, policies and metadata.
 
 use super::{role::Role, template::Template};
 use conclave_identity::jwt::{Claims, each};
@@ -9,7 +9,7 @@ use conclave_vault::{
 use serde_json::Value;
 use std::collections::BTreeMap;
 
-/// Who it is. `more`: what else is said of the token.
+/// Builds the login's identity. `more` is additional token metadata.
 pub(super) fn who(
     name: &str,
     role: &Role,

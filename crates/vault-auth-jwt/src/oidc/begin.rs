@@ -1,4 +1,4 @@
-//! Where somebody goes to log in.
+//! `oidc/auth_url`: starts an OIDC login and returns the provider's URL for the user.
 
 use super::{
     pending::NewLogin,
@@ -77,7 +77,7 @@ pub(super) async fn auth_url(call: PublicCall, body: Body) -> Result<Answer, Ref
                 false => (redirect_uri, None),
             };
             if !is_allowed(&redirect_uri, &role.redirect_uris) {
-                // Programs know an empty address for that.
+                // Vault's clients expect an empty `auth_url` in this case.
                 return Ok(envelope::answer(&caller, &Told::default()));
             }
             let attempt = Attempt::new(redirect_uri, role.max_age_s);
@@ -100,10 +100,11 @@ pub(super) async fn auth_url(call: PublicCall, body: Body) -> Result<Answer, Ref
     Ok(envelope::answer(&caller, &told))
 }
 
-/// The longest text of a request.
+/// The maximum length of a request field.
 const TEXT_BYTES_MAX: usize = 2_048;
 
-/// A text that is kept until the login ends, whoever asks for it; empty where there is none.
+/// Reads a field, or an empty string. Its length is limited because anyone can have it stored with a pending
+/// login.
 fn text(fields: &Fields, name: &'static str) -> Result<String, Refusal> {
     let text = fields.string(name)?;
     let text = text.map(|text| text.to_string()).unwrap_or_default();
@@ -158,10 +159,10 @@ async fn device(
     })
 }
 
-/// Between two questions of a device, where nobody says anything else.
+/// The default polling interval of the device flow.
 const INTERVAL_S: u32 = 5;
 
-/// The address without the namespace in its query, and that namespace.
+/// Removes the `namespace` parameter from a redirect URI, and returns both.
 fn without_namespace(address: String) -> (String, Option<String>) {
     let Ok(mut url) = Url::parse(&address) else {
         return (address, None);
@@ -185,8 +186,8 @@ fn without_namespace(address: String) -> (String, Option<String>) {
     )
 }
 
-/// Whether people may be sent back there. On the caller's own machine the port makes no difference
-/// ([RFC 8252](https://www.rfc-editor.org/rfc/rfc8252#section-7.3)).
+/// Whether a redirect URI is allowed. For loopback addresses the port is ignored ([RFC
+/// 8252](https://www.rfc-editor.org/rfc/rfc8252#section-7.3)).
 fn is_allowed(address: &str, allowed: &[String]) -> bool {
     if allowed.iter().any(|allowed| allowed == address) {
         return true;

@@ -1,4 +1,5 @@
-//! Who logged in at the issuer. Each login yields at most one token, however many nodes are asked.
+//! `oidc/callback` and `oidc/poll`: complete an OIDC login. Each login yields at most one token, across all
+//! nodes.
 
 use super::{
     super::{
@@ -84,7 +85,7 @@ pub(super) async fn poll(call: PublicCall, body: Body) -> Result<Answer, Refusal
     // The token endpoint may have used up the request's time.
     login.deadline = login.edge.deadline();
     match exchanged {
-        // Programs know these words, and ask again.
+        // Clients match these codes and poll again.
         Err(FlowError::Refused(pending @ ("authorization_pending" | "slow_down"))) => Err(invalid(pending)),
         Err(FlowError::Provider(_)) => Err(unanswered()),
         Err(error) => {
@@ -100,7 +101,7 @@ pub(super) async fn poll(call: PublicCall, body: Body) -> Result<Answer, Refusal
     }
 }
 
-/// What an issuer says to a browser whose user is not logged in.
+/// The error codes with which a provider redirects after a failed login.
 const ERRORS: [&str; 7] = [
     "access_denied",
     "invalid_request",
@@ -111,7 +112,7 @@ const ERRORS: [&str; 7] = [
     "unsupported_response_type",
 ];
 
-/// A login that somebody wants to finish.
+/// A request that completes a pending login.
 struct Login {
     edge: Arc<Edge>,
     caller: Caller,
@@ -154,7 +155,8 @@ impl Login {
         refused(&self.edge, &self.caller, &self.address, role, refusal).await
     }
 
-    /// With a code that is still to be exchanged, or with what was given for one.
+    /// Completes the login with an authorization code, or with the tokens that the device flow already
+    /// obtained.
     async fn finish(
         &self,
         code: Option<(&Attempt, &str)>,
@@ -220,7 +222,7 @@ impl Login {
             return Err(failed("sub claim does not match bound subject"));
         }
         claims.remove("nonce");
-        // Without it the token says enough, or a claim is missing.
+        // UserInfo is optional. If it fails, the ID token's claims either suffice or fail the role's checks.
         match client
             .user_info(providers, &tokens.access_token, &subject, deadline)
             .await

@@ -1,8 +1,9 @@
-//! Logins at an issuer of OpenID Connect. Any node can complete a pending login, and only once (see `pending`).
+//! Logins through an OpenID Connect provider. Any node can complete a pending login, and only once (see
+//! `pending`).
 //!
-//! With a browser: the program asks for the address of the login (`auth_url`), the issuer sends the browser back to the
-//! program with a code, and that gives the code here (`callback`). Without one: the program asks (`poll`) until somebody has
-//! agreed elsewhere.
+//! In the browser flow, the client requests the login URL (`auth_url`), the provider redirects the browser to
+//! the client with a code, and the client submits that code (`callback`). In the device flow, the client
+//! polls (`poll`) until the user has approved the login elsewhere.
 
 mod begin;
 mod finish;
@@ -12,7 +13,6 @@ mod state;
 use conclave_cluster::model::Action;
 use conclave_vault::routes::{At, Kind, Terms, field};
 
-/// Its paths.
 pub(super) fn routes() -> [(&'static str, At); 3] {
     let state = field("state", Kind::Text, "Which login it is, as `auth_url` began it.");
     let client_nonce = field("client_nonce", Kind::Text, "What the program said to `auth_url`.");

@@ -4,13 +4,13 @@ use conclave_identity::jwt::Attempt;
 use conclave_service::leases::Kept;
 use serde::{Deserialize, Serialize};
 
-/// A login that was begun, and not finished yet.
+/// An OIDC login that was started and is not complete.
 #[derive(Serialize, Deserialize)]
 pub(super) struct Begun {
     /// The accessor of its mount.
     pub(super) mount: String,
     pub(super) role: String,
-    /// What has to be said again; perhaps nothing.
+    /// The nonce that the client must send again. May be empty.
     pub(super) client_nonce: String,
     pub(super) way: Way,
 }
@@ -23,15 +23,15 @@ impl Kept for Begun {
 #[serde(rename_all = "snake_case")]
 pub(super) enum Way {
     Browser(Attempt),
-    /// By which the issuer knows the device.
+    /// The provider's device code.
     Device(String),
 }
 
-/// How long somebody has for it, in milliseconds.
+/// The time that a user has to complete a login.
 pub(super) const TIME_MS: u64 = 10 * 60 * 1000;
 
-/// What a state begins with.
+/// The prefix of a `state` that refers to a lease.
 pub(super) const PREFIX: &str = "st_";
 
-/// What may follow it, for programs that have to know the namespace again.
+/// Separates a `state` from the namespace that is appended for the client.
 pub(super) const NAMESPACE: &str = ",ns=";
