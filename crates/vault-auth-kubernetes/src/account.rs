@@ -1,5 +1,5 @@
-//! Whose JWT it is. Pods have got two forms of them: the present one names the service account in an object, the former one
-//! in claims of its own.
+//! Extracts the service account from a JWT's claims. Projected tokens name it in one object, and legacy
+//! tokens in separate claims.
 
 use conclave_identity::jwt::Claims;
 use serde_json::Value;
@@ -11,14 +11,14 @@ pub(super) struct Account {
     pub(super) namespace: String,
     pub(super) name: String,
     pub(super) uid: String,
-    /// Of the former form.
+    /// The name of the Secret that holds a legacy token.
     pub(super) secret: String,
     /// The alias metadata from its annotations, once the API server was asked for them.
     pub(super) annotated_metadata: BTreeMap<String, String>,
 }
 
 impl Account {
-    /// `None`: it is no service account's.
+    /// Returns `None` if the claims do not name a service account.
     pub(super) fn of(claims: &Claims) -> Option<Self> {
         let text = |value: Option<&Value>| {
             value
@@ -50,7 +50,7 @@ impl Account {
         account.is_plain().then_some(account)
     }
 
-    /// Whether it can be one: its names go into paths and records.
+    /// Whether the names are valid in Kubernetes. They are put into URLs and audit entries.
     fn is_plain(&self) -> bool {
         let is_plain = |name: &str, others: &[char]| {
             let is_in_names = |character: char| {

@@ -1,4 +1,4 @@
-//! What a cluster says: whether a JWT counts there still, and which labels a namespace has.
+//! Requests to the Kubernetes API server: token reviews, namespace labels and service account annotations.
 
 use super::{account::Account, config::Asked};
 use bytes::Bytes;
@@ -11,7 +11,7 @@ use tokio::time::Instant;
 
 const LOG_TARGET: &str = "conclave::api::vault::logins::kubernetes::cluster";
 
-/// Whether a JWT is still that of this account, and made out for one of these, if there are any
+/// Whether a JWT is still valid for this account, and for one of the audiences if there are any
 /// ([TokenReview](https://kubernetes.io/docs/reference/kubernetes-api/authentication-resources/token-review-v1/)).
 pub(super) async fn confirms(
     calls: &Calls,
@@ -38,7 +38,7 @@ pub(super) async fn confirms(
     };
     let answer = calls.ask(&site, Method::POST, with, deadline).await?;
     if is_refused(&answer) {
-        // So it is too where the account was deleted with whose own JWT we ask.
+        // This also happens if the JWT reviews itself and its account was deleted.
         return Ok(false);
     }
     let review: Review = answer.read(&site)?;
@@ -50,7 +50,7 @@ pub(super) async fn confirms(
     Ok(status.authenticated && status.error.is_empty() && is_meant && is_same)
 }
 
-/// The labels of a namespace. `None`: we may not know them, or there is none.
+/// The labels of a namespace. `None` if it does not exist or may not be read.
 pub(super) async fn labels(
     calls: &Calls,
     asked: &Asked,

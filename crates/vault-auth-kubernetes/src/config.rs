@@ -1,8 +1,7 @@
-//! Which cluster a mount is for.
+//! `config`: the Kubernetes cluster that a mount trusts.
 //!
-//! What is not given, a node in a pod of that cluster has in its own files: the cluster's authority, and a JWT of its own to
-//! ask with. That JWT goes only where the cluster's own authority vouches for the address: who may configure a mount has
-//! it sent nowhere else.
+//! A node that runs in a pod defaults to its own service account's CA and token. That token is sent only to a
+//! server that the pod's own CA verifies, so a user who may configure a mount cannot have it sent elsewhere.
 
 use conclave_api::{Answer, Edge};
 use conclave_catalog::registry::Record;
@@ -31,7 +30,6 @@ use std::{path::Path, sync::Arc};
 use tokio::time::Instant;
 use zeroize::{Zeroize, ZeroizeOnDrop, Zeroizing};
 
-/// Its path.
 pub(super) fn route() -> (&'static str, At) {
     let at = At::new("Which cluster the service accounts are of.")
         .read(Action::Info, read)
@@ -99,7 +97,7 @@ const SETTINGS: Table<Config> = Table::new(&[
     ),
 ]);
 
-/// The configuration of a mount. What a later build adds has a default.
+/// The configuration of a mount. Fields added later need a default.
 #[derive(Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Config {
@@ -130,15 +128,15 @@ impl Record for Config {
     }
 }
 
-/// Where a cluster is asked, and with what.
+/// The address of the API server and the credential for it.
 pub(super) struct Asked {
     pub(super) site: Site,
-    /// `None`: with the JWT that it is asked about.
+    /// `None` if the login's own JWT is used.
     pub(super) reviewer: Option<Zeroizing<String>>,
 }
 
 impl Config {
-    /// That of a mount.
+    /// Reads a mount's configuration.
     pub(super) async fn of(
         edge: &Edge,
         address: &Address,
@@ -148,7 +146,7 @@ impl Config {
         Ok(found.map(|found| found.record))
     }
 
-    /// By which the cluster signs; none: it has to be asked.
+    /// The cluster's signing keys. Without any, only the API server can verify a JWT.
     pub(super) fn keys(&self) -> Result<Vec<PublicKey>, KeyError> {
         self.public_keys
             .iter()
@@ -156,12 +154,12 @@ impl Config {
             .collect()
     }
 
-    /// Who has to have made a JWT out; empty: that is all one.
+    /// The required issuer. Empty means any.
     pub(super) fn issuer(&self) -> &str {
         if self.ignores_issuer { "" } else { &self.issuer }
     }
 
-    /// How the cluster is asked. `None`: it is not, its keys decide.
+    /// The API server to query. `None` if only the signing keys verify JWTs.
     pub(super) fn asked(&self, own: &OwnFiles<'_>) -> Result<Option<Asked>, Refusal> {
         if self.host.is_empty() {
             return Ok(None);
@@ -229,14 +227,14 @@ fn is_same_bundle(one: &str, other: &str) -> bool {
         || pem::parse_certificates(one).is_ok_and(|one| pem::parse_certificates(other) == Ok(one))
 }
 
-/// What a pod has of its service account.
+/// The paths of a pod's service account files.
 pub(super) struct OwnFiles<'a> {
     authority: &'a str,
     jwt: &'a str,
 }
 
 impl OwnFiles<'static> {
-    /// Where Kubernetes puts them.
+    /// The paths at which Kubernetes mounts them.
     pub(super) const OF_PODS: Self = Self {
         authority: "/var/run/secrets/kubernetes.io/serviceaccount/ca.crt",
         jwt: "/var/run/secrets/kubernetes.io/serviceaccount/token",
@@ -244,7 +242,7 @@ impl OwnFiles<'static> {
 }
 
 impl OwnFiles<'_> {
-    /// They are replaced as time goes on, and read each time.
+    /// The files are read each time, because Kubernetes rotates them.
     fn authority(&self) -> Option<String> {
         text::read(Path::new(self.authority), FILE_BYTES_MAX).ok()
     }

@@ -1,13 +1,13 @@
-//! Logins by Kubernetes' service accounts: a pod shows the JWT that its cluster gave it.
+//! The Kubernetes auth method. A pod logs in with its service account's JWT.
 //!
-//! | file        | idea                                                                     |
-//! |-------------|---------------------------------------------------------------------------|
-//! | `config`    | which cluster it is, and how it is asked                                  |
-//! | `role`      | which service accounts of which namespaces it is for                      |
-//! | `selector`  | namespaces by their labels                                                |
-//! | `account`   | whose JWT it is                                                           |
-//! | `cluster`   | what the cluster says of a JWT, and of a namespace                        |
-//! | `login`     | all of that together                                                      |
+//! | module | purpose |
+//! |---|---|
+//! | `config` | the cluster's API server and signing keys |
+//! | `role` | the allowed service accounts and namespaces |
+//! | `selector` | selects namespaces by label |
+//! | `account` | the service account in a JWT |
+//! | `cluster` | requests to the API server |
+//! | `login` | the login route |
 //!
 //! May depend on `conclave-vault` and the crates below it, never on another secrets engine or auth method.
 

@@ -1,5 +1,5 @@
-//! Logins with the JWT of a service account. The cluster's keys say that it signed it, and the cluster itself that it still
-//! counts; where only the keys are known, a JWT counts until its end.
+//! Logs in with a service account's JWT. The signing keys verify its signature, and the API server confirms
+//! that it is still valid. If only the keys are configured, a JWT is valid until it expires.
 
 use super::{
     account::Account,
@@ -26,7 +26,6 @@ use tokio::time::Instant;
 
 const LOG_TARGET: &str = "conclave::api::vault::logins::kubernetes::login";
 
-/// Its path.
 pub(super) fn route() -> (&'static str, At) {
     let at = At::new("Gives a token to whoever has the JWT of a service account.")
         .write(Action::Login, login)
@@ -47,7 +46,7 @@ const RESERVED_KEYS: [&str; 4] = [
     "service_account_secret_name",
 ];
 
-/// By what clusters sign.
+/// The algorithms with which Kubernetes signs tokens.
 const ALGORITHMS: [Algorithm; 5] = [
     Algorithm::Rs256,
     Algorithm::Rs384,
@@ -69,7 +68,7 @@ async fn login(call: PublicCall, body: Body) -> Result<Answer, Refusal> {
         said.ok_or_else(|| invalid(format!("missing {name}")))
     };
     let (name, jwt) = (said("role")?, said("jwt")?);
-    // A login that begins after something was changed is judged by that.
+    // A login must see every change that was acknowledged before it started.
     edge.cluster
         .read_barrier(deadline)
         .await
@@ -121,7 +120,7 @@ fn who(name: &str, role: &Role, account: Account) -> LoggedIn {
     }
 }
 
-/// The service account whose JWT this is, if the role is for it.
+/// Verifies a JWT and returns its service account, if the role allows that account.
 async fn account(
     edge: &Edge,
     config: &Config,
@@ -203,7 +202,7 @@ fn alias_metadata(annotations: BTreeMap<String, String>) -> Result<BTreeMap<Stri
     Ok(metadata)
 }
 
-/// What a JWT says. Who signed it is left to the cluster where its keys are not known.
+/// Parses and checks a JWT's claims. Without signing keys, the signature is left to the API server.
 fn claims(config: &Config, role: &Role, jwt: &str, is_cluster_asked: bool) -> Result<Claims, Refusal> {
     let keys = config.keys().map_err(|error| invalid(error.to_string()))?;
     let read = Jwt::read(jwt).and_then(|jwt| match &*keys {

@@ -1,4 +1,4 @@
-//! A role: which service accounts of which namespaces may log in by it, and which tokens they get.
+//! A Kubernetes role: the service accounts and namespaces that may log in, and its token settings.
 
 use super::{account::Account, selector::Selector};
 use conclave_catalog::registry::Record;
@@ -18,25 +18,25 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use zeroize::Zeroizing;
 
-/// What is said of a role. What a later build adds has a default.
+/// A stored role. Fields added later need a default.
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Role {
     pub(super) parameters: TokenParameters,
     names: Vec<String>,
     namespaces: Vec<String>,
-    /// By labels; perhaps nothing.
+    /// A label selector for further namespaces. May be empty.
     selector: String,
-    /// For whom a JWT has to be made out; empty: that is all one.
+    /// The required audience. Empty means any.
     pub(super) audience: String,
     pub(super) alias: AliasSource,
 }
 
-/// By what a service account is known.
+/// The source of a service account's entity alias name.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum AliasSource {
-    /// Its id: one that is made anew is another.
+    /// Its UID, so that a recreated account is a different entity.
     #[default]
     Uid,
     /// Its namespace and name.
@@ -131,21 +131,21 @@ impl Record for Role {
     }
 }
 
-/// Whether a service account's namespace is one that a role is for.
+/// Whether a role allows a service account's namespace.
 pub(super) enum Allowed {
     Yes,
-    /// If it has the right labels.
+    /// Only if the namespace has the selected labels.
     WithLabels(Selector),
     No,
 }
 
 impl Role {
-    /// Whether it is for service accounts of this name.
+    /// Whether the role allows the service account's name.
     pub(super) fn is_for(&self, account: &Account) -> bool {
         self.names.iter().any(|name| matches_glob(name, &account.name))
     }
 
-    /// Whether it is for this namespace.
+    /// Whether the role allows the service account's namespace.
     pub(super) fn allows_namespace(&self, account: &Account) -> Allowed {
         if self
             .namespaces

@@ -1,9 +1,9 @@
-//! Namespaces by their labels, as `{"matchLabels": {"team": "a"}}` in JSON, or the same in YAML.
+//! A label selector for namespaces: `{"matchLabels": {"team": "a"}}` in JSON, or the same in YAML.
 
 use serde::Deserialize;
 use std::collections::BTreeMap;
 
-/// The labels that a namespace has to have.
+/// The labels that a namespace must have.
 #[derive(PartialEq, Eq, Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Selector {
@@ -12,7 +12,7 @@ pub(super) struct Selector {
 }
 
 impl Selector {
-    /// `None`: it is none, or more than is understood here.
+    /// Returns `None` if the text is invalid or uses more than `matchLabels`.
     pub(super) fn parse(text: &str) -> Option<Self> {
         if text.trim_start().starts_with('{') {
             return serde_json::from_str(text).ok();
@@ -40,7 +40,7 @@ impl Selector {
         Some(Self { labels })
     }
 
-    /// Whether a namespace with these labels is meant.
+    /// Whether a namespace with these labels matches.
     pub(super) fn selects(&self, labels: &BTreeMap<String, String>) -> bool {
         self.labels
             .iter()
