@@ -1,4 +1,4 @@
-//! Logins by name and password. Whoever has a token for it makes the users.
+//! The userpass auth method: a login with a user name and password. Administrators create the users.
 //!
 //! May depend on `conclave-vault` and the crates below it, never on another secrets engine or auth method.
 
@@ -44,8 +44,8 @@ fn routes() -> Vec<(&'static str, At)> {
     routes
 }
 
-/// Failures are answered after a multiple of this: else it would show whether there is such a user, for not all hashes take
-/// as long.
+/// A failed login is delayed to a multiple of this. Hashes differ in cost, so the timing would otherwise
+/// reveal whether the user exists.
 const FAILED: Duration = Duration::from_millis(500);
 
 async fn login(call: PublicCall, name: Rest, body: Body) -> Result<Answer, Refusal> {

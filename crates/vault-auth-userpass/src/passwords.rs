@@ -1,5 +1,7 @@
-//! Passwords. Of each only a hash is kept that takes long to compute, by bcrypt, for that is what others bring along. It is
-//! computed away from the threads that answer requests, and only a few at once: who wants many waits.
+//! Password hashing with bcrypt, the format that hashes imported from Vault have.
+//!
+//! Hashes are computed on blocking threads, only a few at a time. Callers wait for a permit, in turn by
+//! account.
 
 use conclave_process::telemetry::in_current_span;
 use conclave_service::operations::{Caller, OperationError, Turns};
@@ -9,22 +11,22 @@ use std::{num::NonZero, sync::LazyLock, thread::available_parallelism};
 use tokio::time::Instant;
 use zeroize::Zeroizing;
 
-/// What is kept of a password.
+/// The bcrypt hash of a password.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
 pub(super) struct PasswordHash(String);
 
-/// How long computing one of ours takes: one more doubles it.
+/// The bcrypt cost of new hashes. Each increment doubles the time.
 const COST: u32 = 10;
-/// The same of hashes that somebody brings along: they were meant to last, and must not keep this node busy.
+/// The accepted costs of imported hashes: high enough to be safe, and low enough not to tie up the node.
 const COSTS_TAKEN: std::ops::RangeInclusive<u32> = 5..=12;
-/// The function looks at no more.
+/// bcrypt ignores anything beyond this length.
 const PASSWORD_BYTES_MAX: usize = 72;
 
 const PASSWORD: &str = "password";
 const PASSWORD_HASH: &str = "password_hash";
 
 impl PasswordHash {
-    /// That of the password that a request sets, or the hash that it brings along. `None`: it says nothing of either.
+    /// Hashes the request's `password`, or validates its `password_hash`. Returns `None` if it has neither.
     pub(super) async fn given(
         caller: &Caller,
         fields: &Fields,
@@ -68,8 +70,8 @@ impl PasswordHash {
     }
 }
 
-/// Whether a password is the one of which that is kept. `None`: nobody is called so, which takes as long to find out. It is
-/// none either where nobody can log in any more when its turn comes.
+/// Verifies a password. If the user does not exist (`kept` is `None`), it takes the same time and returns
+/// false. It also returns false if the name was locked while the attempt waited.
 pub(super) async fn is_right(
     caller: &Caller,
     queue: Queue,
@@ -91,7 +93,7 @@ pub(super) async fn is_right(
     away(caller, deadline, compare).await
 }
 
-/// Does something that takes long once it is the caller's turn.
+/// Runs CPU-heavy work on a blocking thread, once the caller has a permit.
 async fn away<T: Send + 'static>(
     caller: &Caller,
     deadline: Instant,
@@ -103,7 +105,7 @@ async fn away<T: Send + 'static>(
     });
     let turn = TURNS.take(caller.account(), deadline).await?;
     let working = tokio::task::spawn_blocking(in_current_span(move || {
-        // Also where nobody waits for it any more.
+        // Keep the permit until the work is done, even if the request was cancelled.
         let _turn = turn;
         work()
     }));
@@ -142,7 +144,7 @@ mod tests {
         }
     }
 
-    /// On the thread that answers requests a first poll would do all the work.
+    /// If hashing ran on the async thread, the first poll would complete it.
     #[tokio::test]
     async fn they_are_hashed_away_from_whoever_answers_requests() {
         let caller = Caller {

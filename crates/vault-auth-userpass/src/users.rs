@@ -1,4 +1,4 @@
-//! The users: made, changed, shown and taken away.
+//! The routes that create, read, update and delete users.
 
 use super::passwords::PasswordHash;
 use conclave_api::Answer;
@@ -18,7 +18,6 @@ use conclave_vault::{
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
-/// Their paths.
 pub(super) fn routes() -> Vec<(&'static str, At)> {
     use Action::{Delete, Info, List, Put};
     let all = || At::new("The names of all users.").list(List, records::list::<User>);
@@ -58,7 +57,7 @@ const PASSWORD_HASH: Field = field(
     Kind::Text,
     "The bcrypt hash of it, in its place.",
 );
-/// The names without `token_` that are known here too.
+/// The deprecated token field names that userpass accepts.
 const FORMER: [Former; 4] = [Former::BoundCidrs, Former::MaxTtl, Former::Policies, Former::Ttl];
 
 fn user_fields() -> Vec<Field> {
@@ -68,7 +67,7 @@ fn user_fields() -> Vec<Field> {
     fields
 }
 
-/// A user. What a later build adds has a default.
+/// A stored user. Fields added later need a default.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
 pub(super) struct User {
     pub(super) password: PasswordHash,
