@@ -1,4 +1,4 @@
-//! What is said to those who take a store of version 2 for one of version 1, or have forgotten `data/`.
+//! Hints for requests that use a KV v1 path on a KV v2 mount, that is, without `data/`.
 
 use conclave_api::Answer;
 use conclave_vault::{call::Call, envelope, errors::Refusal};
@@ -10,7 +10,7 @@ pub(super) async fn elsewhere(call: Call) -> Answer {
     ) {
         return at_the_root(call).await;
     }
-    // Clients look for the first sentence, and then for the secret below `data/`.
+    // Clients match the first sentence, and then retry below `data/`.
     let said = format!(
         "Invalid path for a versioned K/V secrets engine. Values lie below {}data/; `vault kv` finds them by itself.",
         call.address.mount_path()
@@ -18,7 +18,7 @@ pub(super) async fn elsewhere(call: Call) -> Answer {
     envelope::nothing_but(&call.caller, said)
 }
 
-/// Only a list is to be had there.
+/// The root of a KV v2 mount can only be listed.
 pub(super) async fn at_the_root(call: Call) -> Answer {
     let said = "Non-listing operations on the root of a K/V v2 mount are not supported.";
     envelope::nothing_but(&call.caller, said.to_owned())

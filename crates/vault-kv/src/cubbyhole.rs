@@ -1,4 +1,4 @@
-//! A cubbyhole: objects at names, which only the holder of one token reads, and which go with it.
+//! The cubbyhole engine: private storage for one token, which is deleted with that token.
 
 use conclave_api::{Answer, Edge};
 use conclave_cluster::model::{Action, LeaseId, LeaseRecord};
@@ -55,12 +55,10 @@ fn routes() -> Vec<(&'static str, At)> {
     ]
 }
 
-/// The most bytes of an object.
 const OBJECT_BYTES_MAX: usize = 1024 * 1024;
-/// The longest path.
 const PATH_BYTES_MAX: usize = 1024;
 
-/// What is kept at a name.
+/// A stored cubbyhole value.
 #[derive(Serialize, Deserialize)]
 struct Entry {
     #[serde(with = "objects")]
@@ -117,7 +115,7 @@ async fn delete(call: Call, headers: HeaderMap) -> Result<Answer, Refusal> {
     Ok(envelope::done(&call.caller, &[]))
 }
 
-/// What lies directly in a folder.
+/// Lists the direct children of a directory.
 async fn list(call: Call, headers: HeaderMap) -> Result<Answer, Refusal> {
     let within = within(&call.edge, &call.bearer, &headers)?;
     let names = names(&call.edge, &call.caller, within).await?;
@@ -129,7 +127,7 @@ async fn list(call: Call, headers: HeaderMap) -> Result<Answer, Refusal> {
     Ok(envelope::answer(&call.caller, &Keys { keys }))
 }
 
-/// All that lies below a folder.
+/// Lists everything below a directory.
 async fn scan(call: Call, headers: HeaderMap) -> Result<Answer, Refusal> {
     let within = within(&call.edge, &call.bearer, &headers)?;
     let names = names(&call.edge, &call.caller, within).await?;
@@ -140,7 +138,7 @@ async fn scan(call: Call, headers: HeaderMap) -> Result<Answer, Refusal> {
 
 #[derive(Serialize)]
 struct Keys {
-    /// Never an empty list, as where other stores are scanned.
+    /// Omitted if empty, as in a scan of a KV mount.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     keys: Vec<String>,
 }
@@ -150,7 +148,7 @@ async fn names(edge: &Edge, caller: &Caller, within: Within) -> Result<Vec<Strin
     Ok(names.await?)
 }
 
-/// What a folder holds of these names, in their order: with what lies deeper as folders, or in full.
+/// The sorted keys of a directory. With `with_folders`, deeper names are collapsed into their subdirectories.
 fn in_folder(names: &[String], path: &str, with_folders: bool) -> BTreeSet<String> {
     let folder = match path.trim_end_matches('/') {
         "" => String::new(),
@@ -164,7 +162,7 @@ fn in_folder(names: &[String], path: &str, with_folders: bool) -> BTreeSet<Strin
     keys.map(key).collect()
 }
 
-/// The part of a list that was asked for, and may be shown.
+/// The requested page, without the keys that the token may not see.
 fn shown(keys: BTreeSet<String>, bearer: &Bearer, query: Option<&str>) -> Result<Vec<String>, Refusal> {
     let limit = query::number_in(query, "limit")?.unwrap_or(0);
     let limit = usize::try_from(limit).ok().filter(|&limit| limit > 0);
@@ -175,7 +173,7 @@ fn shown(keys: BTreeSet<String>, bearer: &Bearer, query: Option<&str>) -> Result
     Ok(keys)
 }
 
-/// Whose cubbyhole it is.
+/// Identifies the caller's cubbyhole.
 fn within(edge: &Edge, bearer: &Bearer, headers: &HeaderMap) -> Result<Within, Refusal> {
     Ok(match &bearer.token {
         Some(token) => Within {

@@ -1,4 +1,4 @@
-//! `data/`: secrets' values, as objects.
+//! The KV v2 `data/` routes, which read, write, patch and delete values.
 
 use super::{named::Named, request_fields::DATA};
 use conclave_api::{Answer, Edge};
@@ -17,7 +17,7 @@ use conclave_vault::{
 };
 use serde::Serialize;
 
-/// What a read answers.
+/// The response to a read.
 #[derive(Serialize)]
 struct Data<'a> {
     data: Option<AsItIs<'a>>,
@@ -37,7 +37,7 @@ pub(super) async fn read(call: Call, named: Named) -> Result<Answer, Refusal> {
     })
 }
 
-/// The version that a query asks for.
+/// Reads the version that a query selects.
 pub(super) async fn fetch(
     edge: &Edge,
     caller: &Caller,
@@ -84,7 +84,7 @@ pub(super) async fn patch(call: Call, named: Named, body: Body) -> Result<Answer
         .await;
     match written {
         Ok(written) => Ok(written_answer(&call.caller, &written, &request.warnings)),
-        // Whoever patches what is deleted is told since when it is.
+        // A patch of a deleted version returns its metadata, with the deletion time.
         Err(OperationError::NotAvailable) => {
             let found = call
                 .edge
@@ -109,7 +109,7 @@ pub(super) async fn delete(call: Call, named: Named) -> Result<Answer, Refusal> 
     Ok(envelope::done(&call.caller, &[]))
 }
 
-/// What is not there needs no change.
+/// Treats a missing secret or version as success.
 pub(super) fn unless_nothing(changed: Result<(), OperationError>) -> Result<(), Refusal> {
     match changed {
         Ok(()) | Err(OperationError::NotFound | OperationError::VersionNotFound) => Ok(()),
@@ -122,7 +122,7 @@ fn written_answer(caller: &Caller, written: &Written, warnings: &[String]) -> An
     envelope::answer_with_warnings(caller, &metadata, warnings)
 }
 
-/// What is to be written, and on which condition.
+/// A write or patch request, with its check-and-set condition.
 struct Request {
     data: Object,
     rules: Rules,
@@ -144,7 +144,7 @@ impl Request {
             Some(0) => Follows::Nothing,
             Some(number) => match u32::try_from(number).ok().and_then(Version::new) {
                 Some(version) => Follows::Version(version),
-                // No version has such a number.
+                // The number is out of range, so it cannot match.
                 None => return Err(OperationError::CheckAndSet.into()),
             },
         };

@@ -1,21 +1,20 @@
-//! Key/value stores: objects at names. Version 1 has one object at each, version 2 keeps former ones.
+//! The KV v1, KV v2 and cubbyhole secrets engines. KV v1 stores one JSON object per name, and KV v2 also
+//! keeps older versions.
 //!
-//! Both lie in the same kind of store, so that what the first wrote is what the second finds, with one version.
+//! Both use the same storage, so after an upgrade to v2, each v1 secret has one version.
 //!
-//! | file          | idea                                                                     |
-//! |---------------|--------------------------------------------------------------------------|
-//! | `named`       | which secret or folder a path names                                      |
-//! | `request_fields` | the fields of version 2's requests                                    |
-//! | `listing`     | which secrets there are                                                  |
-//! | `v1`          | objects without versions                                                 |
-//! | `data`        | values                                                                   |
-//! | `subkeys`     | their structure without them                                             |
-//! | `versions`    | deleting, undeleting and destroying versions                             |
-//! | `metadata`    | what is said of a secret                                                 |
-//! | `rules`       | what a request says of the rules for versions                            |
-//! | `store_config`| rules for all secrets of a store                                         |
-//! | `cubbyhole`   | a third engine: objects that only one token can read                     |
-//! | `astray`      | paths of version 1 where version 2 lies                                  |
+//! | module | purpose |
+//! |---|---|
+//! | `secret_path` | the secret or directory that a path names |
+//! | `listing` | lists and scans |
+//! | `v1` | the KV v1 handlers |
+//! | `data`, `subkeys` | values, and their structure without the values |
+//! | `versions` | deletes, undeletes and destroys versions |
+//! | `metadata` | a secret's metadata |
+//! | `store_config` | a mount's configuration |
+//! | `rules`, `request_fields` | request fields that several routes share |
+//! | `v1_path_hint` | hints for KV v1 paths on a KV v2 mount |
+//! | `cubbyhole` | private storage for one token |
 //!
 //! May depend on `conclave-vault` and the crates below it, never on another secrets engine or auth method.
 
@@ -70,7 +69,7 @@ fn v2_secret_name(path: &str) -> Option<&str> {
     (SECRETS.contains(&route) && !name.is_empty()).then_some(name)
 }
 
-/// Below these, paths of version 2 name secrets.
+/// The first segments of the KV v2 paths that name a secret.
 const SECRETS: [&str; 7] = [
     "data",
     "metadata",

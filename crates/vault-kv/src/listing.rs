@@ -1,4 +1,4 @@
-//! Which secrets there are: directly in a folder, or all below it; perhaps with what is said of each.
+//! Lists a directory's secrets, or scans all below it, optionally with their metadata.
 
 use super::{metadata::Metadata, named::Named, request_fields::EXCLUDE_DELETED};
 use conclave_api::{Answer, Edge};
@@ -16,40 +16,40 @@ use std::collections::BTreeMap;
 
 #[derive(Serialize)]
 struct Keys<'a> {
-    /// Never an empty list: a scan that finds nothing answers without one, and a list that there is nothing.
+    /// Omitted if empty. Only a scan gets that far: an empty list is a 404.
     #[serde(skip_serializing_if = "<[_]>::is_empty")]
     keys: &'a [String],
     #[serde(skip_serializing_if = "Option::is_none")]
     key_info: Option<BTreeMap<&'a str, Info>>,
 }
 
-/// What is said of a key.
+/// A value of `key_info`.
 #[derive(Serialize)]
 #[serde(untagged)]
 enum Info {
     OfSecret(Metadata),
-    /// Of a folder, or of what is gone by now.
+    /// For a directory, or a secret that was deleted in the meantime.
     Nothing {},
 }
 
-/// What lies directly in a folder.
+/// Lists the direct children of a directory.
 pub(super) async fn folder(call: Call, named: Named) -> Result<Answer, Refusal> {
     let keys = keys(&call, &named, Depth::Folder).await?;
     Ok(shown(&call, &keys, None))
 }
 
-/// All secrets below a folder.
+/// Lists all secrets below a directory.
 pub(super) async fn all(call: Call, named: Named) -> Result<Answer, Refusal> {
     let keys = keys(&call, &named, Depth::All).await?;
     Ok(shown(&call, &keys, None))
 }
 
-/// What lies directly in a folder, and what is said of it.
+/// Like [`folder`], with each secret's metadata.
 pub(super) async fn folder_in_detail(call: Call, named: Named) -> Result<Answer, Refusal> {
     in_detail(&call, &named, Depth::Folder).await
 }
 
-/// All secrets below a folder, and what is said of each.
+/// Like [`all`], with each secret's metadata.
 pub(super) async fn all_in_detail(call: Call, named: Named) -> Result<Answer, Refusal> {
     in_detail(&call, &named, Depth::All).await
 }
@@ -99,13 +99,13 @@ async fn keys(call: &Call, named: &Named, depth: Depth) -> Result<Vec<String>, R
     Ok(keys)
 }
 
-/// Other APIs make names that no path of this one leads to.
+/// Whether a Vault path can address this name. Other APIs can create names such as `a//b`, which none can.
 fn has_path(entry: &str) -> bool {
     let name = entry.strip_suffix('/').unwrap_or(entry);
     name.split('/').all(paths::is_name)
 }
 
-/// The most keys of which one request is told everything: each look is recorded.
+/// The maximum number of keys in a detailed list. Each is a separately audited lookup.
 const INFOS_MAX: usize = 1_000;
 const LOOKS_AT_ONCE: usize = 32;
 

@@ -1,4 +1,4 @@
-//! `metadata/`: what is said of a secret and its versions, and the rules for them.
+//! The KV v2 `metadata/` routes: a secret's settings, custom metadata and versions.
 
 use super::{
     named::Named,
@@ -21,7 +21,7 @@ use conclave_vault::{
 use serde::Serialize;
 use std::{collections::BTreeMap, time::Duration};
 
-/// What is said of a secret.
+/// The response to a metadata read.
 #[derive(Serialize)]
 pub(super) struct Metadata {
     cas_required: bool,
@@ -53,13 +53,13 @@ pub(super) async fn read(call: Call, named: Named) -> Result<Answer, Refusal> {
     Ok(envelope::answer(&call.caller, &Metadata::from(&seen)))
 }
 
-/// Replaces what is given, and makes the secret where there is none.
+/// Replaces the fields that the request sets, and creates the secret if it does not exist.
 pub(super) async fn write(call: Call, named: Named, body: Body) -> Result<Answer, Refusal> {
     let fields = Fields::read(&body)?;
     configure(&call.edge, &call.caller, &named, &fields, Custom::Replaced).await
 }
 
-/// Replaces what is given, and of the custom pairs only those that are.
+/// Like [`write()`], but merges custom metadata by key, and requires an existing secret.
 pub(super) async fn patch(call: Call, named: Named, body: Body) -> Result<Answer, Refusal> {
     let fields = Fields::read(&body)?;
     configure(&call.edge, &call.caller, &named, &fields, Custom::Merged).await
@@ -101,7 +101,7 @@ async fn configure(
         let store = edge
             .operations
             .store_settings(caller, &named.store, edge.deadline());
-        // The change is done, whatever becomes of this question.
+        // The change is already committed, so a failure here only loses a warning.
         if store.await.is_ok_and(|store| store.check_and_set_required) {
             warnings.push(
                 "\"cas_required\" is false here, but the store's `config` requires it for all secrets"
@@ -112,7 +112,8 @@ async fn configure(
     Ok(envelope::done(caller, &warnings))
 }
 
-/// Leaves the pairs as they were by which somebody else decides who may do what: a right to change metadata is none to the value.
+/// Preserves the custom metadata that the CRUD API's policy decision point uses. Permission to change
+/// metadata must not become permission to read the value.
 fn keep_decisive(
     before: Option<&BTreeMap<String, String>>,
     after: &mut BTreeMap<String, String>,
@@ -134,7 +135,7 @@ fn keep_decisive(
     Ok(())
 }
 
-/// What a request can say.
+/// The request fields.
 pub(super) const FIELDS: [Field; 8] = [
     PATH,
     EXCLUDE_DELETED,
@@ -161,20 +162,20 @@ pub(super) const FIELDS: [Field; 8] = [
 const CUSTOM_METADATA: &str = "custom_metadata";
 const METADATA_CAS: &str = "metadata_cas";
 
-/// What becomes of custom pairs that are not given.
+/// Whether a request replaces the custom metadata or is merged into it.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Custom {
     Replaced,
     Merged,
 }
 
-/// What a request says of a secret.
+/// A request to write or patch a secret's metadata.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 struct Wanted {
     rules: WantedRules,
     custom: Option<Pairs>,
     check_and_set_required: Option<bool>,
-    /// How often it is to have been changed so far.
+    /// `metadata_cas`: the expected metadata version.
     follows: Option<i64>,
 }
 
@@ -182,7 +183,7 @@ impl Wanted {
     fn read(fields: &Fields, custom: Custom) -> Result<Self, Refusal> {
         let mut pairs = fields.pairs(CUSTOM_METADATA)?;
         if custom == Custom::Replaced {
-            // There nothing can be taken away by name.
+            // Only a patch can remove a key with `null`.
             for value in pairs.iter_mut().flatten().flat_map(BTreeMap::values_mut) {
                 value.get_or_insert_default();
             }
@@ -236,7 +237,7 @@ impl Wanted {
         }
         if let Some(pairs) = &self.custom {
             let said = &mut made.metadata.custom;
-            // In a patch `{}` says nothing, and `null` takes all away.
+            // In a patch, `{}` changes nothing and `null` removes all keys.
             if custom == Custom::Replaced || pairs.is_none() {
                 said.clear();
             }
@@ -253,7 +254,7 @@ impl Wanted {
         Ok(made)
     }
 
-    /// Whether the request follows what is said now, where that matters.
+    /// Checks `metadata_cas` against the current metadata version.
     fn check(&self, present: &SecretMetadata) -> Result<(), OperationError> {
         let refused = |reason: &str| Err(OperationError::Invalid(reason.to_owned()));
         match self.follows {
@@ -304,7 +305,7 @@ fn check_pairs(pairs: &BTreeMap<String, Option<String>>) -> Result<(), Refusal> 
 
 impl From<&Seen> for Metadata {
     fn from(Seen { secret, versions, .. }: &Seen) -> Self {
-        // As long as the first is there, none is gone.
+        // `oldest_version` is 0 as long as version 1 exists.
         let oldest = versions.first().map(|version| version.version);
         Self {
             cas_required: secret.settings.check_and_set_required,

@@ -1,26 +1,26 @@
-//! Which secret or folder a path names, in the store that it leads to.
+//! Extracts the KV mount and the secret or directory that a request's path names.
 
 use axum::extract::FromRequestParts;
 use conclave_types::name::{FullName, SecretName, StorePath};
 use conclave_vault::{address::Way, errors::Refusal};
 use hyper::http::request::Parts;
 
-/// What a request's path names.
+/// A secret or directory in a KV mount.
 pub(super) struct Named {
     pub(super) store: StorePath,
-    /// Empty for the store itself.
+    /// Empty for the root of the mount.
     name: String,
 }
 
 impl Named {
-    /// The secret.
+    /// The path as a secret's name.
     pub(super) fn secret(&self) -> Result<FullName, Refusal> {
         let name = SecretName::new(self.name.as_str());
         let name = name.map_err(|error| Refusal::field("path", error))?;
         Ok(self.store.secret(name))
     }
 
-    /// The secret, to be written.
+    /// Like [`Self::secret`], but rejects a trailing slash.
     pub(super) fn secret_to_write(&self) -> Result<FullName, Refusal> {
         if self.name.ends_with('/') {
             return Err(Refusal::WriteToFolder);
@@ -28,7 +28,7 @@ impl Named {
         self.secret()
     }
 
-    /// The folder: empty, or with a slash at its end.
+    /// The path as a directory: empty, or with a trailing slash.
     pub(super) fn folder(&self) -> String {
         match self.name.as_str() {
             folder if folder.is_empty() || folder.ends_with('/') => folder.to_owned(),

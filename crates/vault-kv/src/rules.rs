@@ -1,4 +1,5 @@
-//! What a request says of the rules for versions: of one secret, or of all.
+//! The versioning settings that a secret's metadata and a mount's configuration share: `max_versions`,
+//! `cas_required` and `delete_version_after`.
 
 use conclave_vault::{
     errors::Refusal,
@@ -8,7 +9,6 @@ use conclave_vault::{
 use serde_json::{Value, json};
 use std::time::Duration;
 
-/// The fields of a body that say it.
 pub(super) const FIELDS: [Field; 3] = [
     field(
         MAX_VERSIONS,
@@ -32,10 +32,10 @@ const CAS_REQUIRED: &str = "cas_required";
 const DELETE_VERSION_AFTER: &str = "delete_version_after";
 pub(super) const METADATA_CAS_REQUIRED: &str = "metadata_cas_required";
 
-/// Rules that a request sets.
+/// The versioning settings in a request. `None` means that a field is not set.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub(super) struct WantedRules {
-    /// Inner `None`: nobody says how many.
+    /// `Some(None)` removes the limit.
     pub(super) keep_versions: Option<Option<u32>>,
     pub(super) check_and_set_required: Option<bool>,
     pub(super) lifetime_ms: Option<Option<u64>>,

@@ -1,4 +1,4 @@
-//! `subkeys/`: which fields a value has, without what is in them.
+//! The KV v2 `subkeys/` route, which returns a secret's keys without their values.
 
 use super::{data, named::Named};
 use conclave_api::Answer;
@@ -19,7 +19,7 @@ struct Subkeys<'a> {
 
 pub(super) async fn read(call: Call, named: Named) -> Result<Answer, Refusal> {
     let query = call.query();
-    // 0 and less stand for all of them.
+    // 0 and negative numbers mean all levels.
     let depth = query::number_in(query, "depth")?.unwrap_or(0);
     let levels = usize::try_from(depth).ok().filter(|&levels| levels > 0);
     let found = data::fetch(&call.edge, &call.caller, &named.secret()?, query).await?;

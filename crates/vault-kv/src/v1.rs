@@ -1,4 +1,4 @@
-//! Version 1: one object at each name. Who writes another destroys it.
+//! The KV v1 handlers. A secret has one value, and a write destroys the previous one.
 
 use super::named::Named;
 use conclave_api::Answer;
@@ -11,7 +11,7 @@ use conclave_types::object::{self, Object};
 use conclave_vault::{body::Body, call::Call, envelope, errors::Refusal, fields::FieldSource, times};
 use std::time::Duration;
 
-/// How a value is written.
+/// A write activates the new version and retains only that one.
 const RULES: Rules = Rules::activating(Some(1));
 
 pub(super) async fn read(call: Call, named: Named) -> Result<Answer, Refusal> {
@@ -30,7 +30,7 @@ pub(super) async fn read(call: Call, named: Named) -> Result<Answer, Refusal> {
     ))
 }
 
-/// The store itself is no secret.
+/// The root of a mount is not a secret.
 pub(super) async fn nothing() -> Refusal {
     Refusal::Nothing
 }
@@ -54,7 +54,7 @@ pub(super) async fn delete(call: Call, named: Named) -> Result<Answer, Refusal> 
     Ok(envelope::done(&call.caller, &[]))
 }
 
-/// After how many seconds a reader should look again: as the object says, or else what holds for its mount.
+/// The `lease_duration` of a read: the secret's `ttl` or `lease` field, or otherwise the mount's default TTL.
 fn lease(object: &Object, config: &Config) -> Duration {
     let said = object.field("ttl").or_else(|| object.field("lease"));
     let said = said.and_then(|said| match object::text_of(said) {
@@ -68,7 +68,7 @@ fn lease(object: &Object, config: &Config) -> Duration {
     }
 }
 
-/// Where nobody says anything.
+/// Applies if neither the secret nor the mount sets a TTL.
 const DEFAULT_LEASE: Duration = Duration::from_secs(32 * 24 * 3_600);
 
 #[cfg(test)]
@@ -91,7 +91,7 @@ mod tests {
             (r#"{"lease":"2m"}"#, 120),
             (r#"{"lease":"2m","ttl":"1m"}"#, 60),
             (r#"{"a":"b"}"#, 7),
-            // Nobody can look again before the answer came.
+            // Negative and malformed values are ignored.
             (r#"{"ttl":"-1s"}"#, 7),
             (r#"{"ttl":"soon"}"#, 7),
             (r#"{"ttl":["1h"]}"#, 7),

@@ -1,4 +1,4 @@
-//! `delete/`, `undelete/` and `destroy/`: what becomes of versions that a request names.
+//! The KV v2 `delete/`, `undelete/` and `destroy/` routes, which act on the versions that a request lists.
 
 use super::{data, named::Named, request_fields::VERSIONS};
 use conclave_api::Answer;
