@@ -1,5 +1,7 @@
-//! Somebody's policies as one, and what it says to a request. The most specific rule decides alone; only rules for the
-//! very same path add up, and there alone `deny` wins.
+//! Merges a token's policies into an ACL, and evaluates requests against it.
+//!
+//! The most specific rule decides alone. Only rules for the same path are merged, and only among those does
+//! `deny` win.
 
 use super::{
     Policy,
@@ -19,20 +21,20 @@ use std::{
     ops::Bound::{Included, Unbounded},
 };
 
-/// What somebody may do.
+/// The merged policies of a token.
 pub struct Acl(Rights);
 
-/// A policy that somebody has.
+/// A policy that a token has, with its namespace and template options.
 #[derive(Clone, Copy)]
 pub struct Granted<'a> {
     pub policy: &'a Policy,
-    /// Where it lies: its paths begin there.
+    /// The policy's namespace. Its paths are relative to this.
     pub namespace: &'a NamespacePath,
     pub filling: Filling,
 }
 
 enum Rights {
-    /// Everything in a namespace, and in those below it.
+    /// Allows everything in a namespace and its descendants.
     Root(NamespacePath),
     Ruled(Rules),
 }
@@ -41,22 +43,23 @@ enum Rights {
 struct Rules {
     exact: ByPath,
     prefixes: ByPath,
-    /// Of those that match, the first decides.
+    /// Sorted by priority: the first match decides.
     wildcards: Vec<(Wildcards, Rule)>,
     valid_until_ms: Option<u64>,
-    /// The same for paths with names in which capitals make no difference. `None`: no rule has any there.
+    /// The same rules with case-insensitive names in lowercase. `None` if that changes no rule.
     folded: Option<Box<Self>>,
 }
 
 type ByPath = BTreeMap<String, Rule>;
 
 impl Acl {
-    /// That of the policy `root`, which goes with no other.
+    /// The ACL of the `root` policy, which is never combined with others.
     pub fn root(namespace: &NamespacePath) -> Self {
         Self(Rights::Root(namespace.clone()))
     }
 
-    /// That of somebody who has these policies now. Paths that cannot be filled for them, or are over, are left out.
+    /// Merges policies. Rules that have expired, or whose templates cannot be filled for this identity, are
+    /// left out.
     pub fn of<'a>(policies: impl IntoIterator<Item = Granted<'a>>, identity: &Identity, now_ms: u64) -> Self {
         let mut found = Vec::new();
         for Granted {
@@ -85,7 +88,7 @@ impl Acl {
         Self(Rights::Ruled(rules))
     }
 
-    /// The last millisecond in which it holds. After it, a path is over.
+    /// The last millisecond in which this ACL is valid. After that, one of its rules has expired.
     pub fn valid_until_ms(&self) -> Option<u64> {
         match &self.0 {
             Rights::Root(_) => None,
@@ -93,7 +96,8 @@ impl Acl {
         }
     }
 
-    /// Whether an operation may be allowed, if the rest of the request is right. For those who have not read it yet.
+    /// Whether the capabilities allow an operation, without checking parameters. For callers that have not
+    /// read the body yet.
     pub fn might(&self, namespace: &NamespacePath, path: &str, operation: Operation) -> bool {
         match (&self.0, operation.capability()) {
             (Rights::Root(root), _) => is_within(root, namespace),
@@ -108,7 +112,7 @@ impl Acl {
         }
     }
 
-    /// How a request may be done. `None`: not at all.
+    /// Evaluates a request. Returns `None` if it is denied.
     pub fn decide(&self, request: &Request<'_>) -> Option<Allowed<'_>> {
         let rules = match &self.0 {
             Rights::Root(root) => return is_within(root, request.namespace).then_some(Allowed::EVERYTHING),
@@ -124,7 +128,7 @@ impl Acl {
         }
     }
 
-    /// What may be done on a path, as Vault's API names it: `deny` for nothing, `root` for everything.
+    /// The capabilities on a path, by Vault's names: `deny` for none and `root` for all.
     pub fn capabilities(&self, namespace: &NamespacePath, path: &str) -> Vec<&'static str> {
         match &self.0 {
             Rights::Root(root) if is_within(root, namespace) => vec!["root"],
@@ -145,8 +149,7 @@ impl Acl {
         }
     }
 
-    /// What may be done on each path that is named as it is, and on all that begin with each, by their beginnings. `None`:
-    /// everything everywhere.
+    /// The capabilities of the exact paths, then those of the prefixes. `None` for the `root` policy.
     pub fn named(&self) -> Option<[BTreeMap<&str, Vec<&'static str>>; 2]> {
         let Rights::Ruled(rules) = &self.0 else {
             return None;
@@ -159,7 +162,7 @@ impl Acl {
         }))
     }
 
-    /// Whether anything may be done on a mount's path, or on some path below it. Both end in a slash.
+    /// Whether any capability applies at or below a mount's path, which ends in a slash.
     pub fn reaches(&self, namespace: &NamespacePath, mount: &str) -> bool {
         let rules = match &self.0 {
             Rights::Root(root) => return is_within(root, namespace),
@@ -182,7 +185,8 @@ impl Acl {
                 .any(|(pattern, rule)| allows(rule) && pattern.reaches(mount))
     }
 
-    /// Whether a key of a list is shown, where [`Allowed::keys`] filters them: whether it could be read, or listed.
+    /// Whether a key passes the filter of [`Allowed::keys`]: its path must be readable, or listable for a
+    /// directory.
     pub fn shows(&self, keys: &KeysFilter, list: &Request<'_>, key: &str) -> bool {
         let operation = if key.ends_with('/') {
             Operation::List
@@ -200,7 +204,7 @@ impl Acl {
     }
 }
 
-/// What a rule allows, as it is shown.
+/// The names of a rule's capabilities, or `deny`.
 fn names(rule: Option<&Rule>) -> Vec<&'static str> {
     let names = rule.map_or_else(Vec::new, |rule| rule.capabilities().names());
     if names.is_empty() { vec![Rule::DENY] } else { names }
@@ -219,7 +223,7 @@ fn is_within(root: &NamespacePath, namespace: &NamespacePath) -> bool {
 }
 
 impl Rules {
-    /// Those for these paths.
+    /// Indexes rules by their full paths.
     fn of<'a>(paths: impl Iterator<Item = (&'a str, &'a PathRule)>) -> Self {
         let (mut rules, mut wildcards) = (Self::default(), ByPath::new());
         for (path, PathRule { rule, until_ms, .. }) in paths {
@@ -249,7 +253,7 @@ impl Rules {
         rules
     }
 
-    /// Those that decide on a path, and the path as they have it.
+    /// Returns the rule set for a path, and the full path in that set's spelling.
     fn about<'p>(&self, namespace: &NamespacePath, path: &'p str) -> (&Self, Cow<'p, str>) {
         let path = path.trim_start_matches('/');
         let whole = below(namespace, path);
@@ -260,7 +264,7 @@ impl Rules {
         (self.folded.as_deref().unwrap_or(self), folded.into())
     }
 
-    /// The rule that decides on a path. A list's path may be given with its slash or without.
+    /// The most specific rule for a path. For a list, a rule matches with or without the trailing slash.
     fn decisive(&self, path: &str, is_listing: bool) -> Option<&Rule> {
         let bare = path.strip_suffix('/').filter(|_| is_listing);
         let exact = |path: &str| self.exact.get(path);
@@ -304,7 +308,8 @@ impl Rules {
             if path.starts_with(nearest.as_str()) {
                 return Some((nearest, rule));
             }
-            // Other prefixes of the path lie before this one, and so are prefixes of it too.
+            // Any other prefix of the path sorts before this entry, so it is also a prefix of their common
+            // part.
             let common = nearest
                 .chars()
                 .zip(path.chars())
@@ -749,10 +754,10 @@ mod tests {
         }
     }
 
-    /// A rule as the documents describe it: what it allows, or `None` where it denies.
+    /// A rule of the reference model: its path and capabilities, or `None` for `deny`.
     type Plain = (String, Option<Vec<&'static str>>);
 
-    /// The capabilities on a path, by the documents' five criteria, each rule compared with each other one.
+    /// The reference model: applies Vault's five documented priority criteria to every pair of rules.
     fn plainly(rules: &[Plain], path: &str) -> Vec<&'static str> {
         let bare = path.strip_suffix('/').unwrap_or(path);
         let has_wildcard = |pattern: &str| pattern.contains(['+', '*']);
@@ -799,7 +804,7 @@ mod tests {
         if names.is_empty() { vec!["deny"] } else { names }
     }
 
-    /// Byte by byte, trying each length of a part for a `+`.
+    /// Matches byte by byte, trying every segment length for a `+`.
     fn plainly_matches(pattern: &[u8], path: &[u8], begins_part: bool) -> bool {
         match pattern {
             [] => path.is_empty(),

@@ -1,6 +1,6 @@
-//! The policies that are there from the start, beside `root`, which is no text.
+//! The texts of the built-in policies. `root` has none.
 
-/// `default`, which tokens have unless they are made without it. It can be written anew.
+/// `default`, which tokens have unless they are created without it. It can be overwritten.
 pub const DEFAULT: &str = r#"# What every token may do. This text may be changed; deleting the policy is refused.
 
 # Its own token: to look at it, to live longer, and to end.
@@ -66,7 +66,7 @@ path "sys/tools/hash/*" {
 }
 "#;
 
-/// `response-wrapping`, the only one of a token that stands for a wrapped answer. Nobody can change it or give it away.
+/// `response-wrapping`, the only policy of a wrapping token. It cannot be changed or assigned.
 pub const RESPONSE_WRAPPING: &str = r#"# To take out what was wrapped.
 path "cubbyhole/response" {
   capabilities = ["create", "read"]

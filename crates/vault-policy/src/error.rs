@@ -2,13 +2,13 @@
 
 use std::borrow::Cow;
 
-/// Why a text is no policy. No message repeats anything of it.
+/// Why a policy cannot be parsed. No message quotes the policy's text.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum PolicyError {
-    /// It was not looked at.
+    /// The text is too long to be parsed.
     #[error("the policy is longer than {} KiB", .limit_bytes / 1024)]
     TooLong { limit_bytes: usize },
-    /// What is wrong, and where. Both are counted from 1, the column in characters.
+    /// A syntax or validation error. Lines and columns start at 1, and columns count characters.
     #[error("line {line}, column {column}: {reason}")]
     At {
         line: usize,
@@ -17,7 +17,7 @@ pub enum PolicyError {
     },
 }
 
-/// What is wrong at which byte of the text.
+/// An error at a byte offset of the text.
 pub struct Fault {
     pub(super) at: usize,
     pub(super) reason: Cow<'static, str>,
@@ -48,7 +48,7 @@ impl Fault {
     }
 }
 
-/// What word processors and chats make of quotation marks.
+/// The quotation marks that word processors and chat programs substitute.
 fn is_typographic_quote(character: char) -> bool {
     matches!(character, '\u{2018}'..='\u{201f}' | '«' | '»')
 }

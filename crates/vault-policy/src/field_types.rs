@@ -28,7 +28,7 @@ pub enum Kind {
     Any,
 }
 
-/// What a text or a number says; `None` for a list or an object.
+/// The text of a JSON scalar. `None` for an array or an object.
 pub fn plain(text: &str) -> Option<Zeroizing<String>> {
     match object::text_of(text) {
         Some(text) => Some(text),
@@ -36,7 +36,7 @@ pub fn plain(text: &str) -> Option<Zeroizing<String>> {
     }
 }
 
-/// Yes or no as Go reads them, and nothing is no.
+/// Parses a boolean as Go does. An empty string is false.
 pub fn flag(text: &str) -> Option<bool> {
     match text {
         "true" | "TRUE" | "True" | "t" | "T" | "1" => Some(true),
@@ -45,7 +45,7 @@ pub fn flag(text: &str) -> Option<bool> {
     }
 }
 
-/// The whole number that a JSON value stands for.
+/// Converts a JSON value to an integer, as leniently as Vault does.
 pub fn integer(text: &str) -> Option<i64> {
     match text {
         "null" | "false" | "\"\"" => Some(0),
@@ -54,7 +54,8 @@ pub fn integer(text: &str) -> Option<i64> {
     }
 }
 
-/// Reads a duration, and whether it is negative: seconds, days as in `30d`, or like `1h30m`.
+/// Parses seconds, days (`30d`) or a Go duration (`1h30m`). Returns whether it is negative, and its
+/// magnitude.
 pub fn duration(text: &str) -> Option<(bool, Duration)> {
     if text.is_empty() {
         return Some((false, Duration::ZERO));

@@ -1,10 +1,11 @@
-//! Any text as a policy.
+//! Fuzzes the policy parser with arbitrary text.
 
 use super::{Acl, Filling, Granted, Identity, Policy, PolicyError};
 use conclave_fuzz::{explore, in_bounded_memory};
 use conclave_types::name::NamespacePath;
 
-/// What stands for a name in an input, and what it is replaced by: nothing that a message says by itself.
+/// `NAME` in an input is replaced by `HIDDEN`, which can appear in an error only if the error quotes the
+/// text.
 const NAME: &str = "NAME";
 const HIDDEN: &str = "zq-hidden-zq";
 

@@ -1,17 +1,18 @@
-//! Who asks, filled into paths that name them: `secret/data/{{identity.entity.name}}/*`.
+//! Templated policy paths, such as `secret/data/{{identity.entity.name}}/*`, and the identity that fills
+//! them.
 
 use conclave_types::name::NamespacePath;
 use std::{borrow::Cow, collections::BTreeMap};
 
-/// What is known of somebody.
+/// The entity and groups of a token.
 #[derive(Clone, Default)]
 pub struct Identity {
     pub entity: Option<Entity>,
-    /// All groups that the entity is in, also by way of others.
+    /// All groups of the entity, including inherited ones.
     pub groups: Vec<Group>,
 }
 
-/// Somebody, however they log in.
+/// A user or application, across all auth methods.
 #[derive(Clone, Default)]
 pub struct Entity {
     pub id: String,
@@ -20,10 +21,10 @@ pub struct Entity {
     pub aliases: Vec<Alias>,
 }
 
-/// How one way to log in calls them.
+/// An entity's name at one auth mount.
 #[derive(Clone, Default)]
 pub struct Alias {
-    /// The accessor of that way's mount.
+    /// The accessor of the auth mount.
     pub mount_accessor: String,
     pub id: String,
     pub name: String,
@@ -31,7 +32,7 @@ pub struct Alias {
     pub custom_metadata: BTreeMap<String, String>,
 }
 
-/// Several of them.
+/// A group that an entity belongs to.
 #[derive(Clone)]
 pub struct Group {
     pub namespace: NamespacePath,
@@ -40,23 +41,24 @@ pub struct Group {
     pub metadata: BTreeMap<String, String>,
 }
 
-/// What may be filled into a policy's paths. A name with a slash or a wildcard in it would reach other paths than meant.
+/// Which special characters a substituted value may contain. A slash or wildcard would match other paths than
+/// intended.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub struct Filling {
     pub slashes: bool,
     pub wildcards: bool,
 }
 
-/// A path that may have gaps for what is known of somebody.
+/// A rule's path, which may contain templates.
 #[derive(Clone)]
 pub(super) struct Template {
     beginning: String,
-    /// What is looked up, and the text after it.
+    /// Each template's selector, and the literal text that follows it.
     gaps: Vec<(String, String)>,
 }
 
 impl Template {
-    /// `None`: its braces do not match.
+    /// Returns `None` if the braces are unbalanced.
     pub(super) fn parse(path: &str) -> Option<Self> {
         let mut pieces = path.split("{{");
         let beginning = pieces.next().filter(|beginning| !beginning.contains("}}"))?;
@@ -82,7 +84,7 @@ impl Template {
         })
     }
 
-    /// The path for somebody. `None`: it is no path for them, since something is not known, or must not be filled in.
+    /// Fills in the templates. Returns `None` if a value is missing or contains a forbidden character.
     pub(super) fn filled(
         &self,
         identity: &Identity,
@@ -107,7 +109,7 @@ impl Template {
 }
 
 impl Identity {
-    /// Groups have names only in the policy's namespace, and ids everywhere.
+    /// Resolves a selector. Groups are found by name only in the policy's namespace, and by ID in any.
     fn find(&self, selector: &str, namespace: &NamespacePath) -> Option<&str> {
         if let Some(selector) = selector.strip_prefix("identity.entity.") {
             return self.entity.as_ref()?.find(selector);
@@ -140,7 +142,7 @@ impl Entity {
     }
 }
 
-/// What all of them have.
+/// Resolves the selectors that entities, aliases and groups share.
 fn found<'a>(
     selector: &str,
     id: &'a str,

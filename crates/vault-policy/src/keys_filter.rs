@@ -1,7 +1,9 @@
-//! Which keys of a list are shown: those whose path may be read. A template makes the path, in the language of Go's
-//! templates; of that, as much as policies are documented with.
+//! `list_scan_response_keys_filter_path`, which hides the keys of a list that the token may not read.
+//!
+//! A template maps each key to the path that is checked. Only the documented subset of Go's template language
+//! is supported.
 
-/// How a key's path is made of the list's path and the key.
+/// A template that builds a key's path from the list's path and the key.
 #[derive(Clone)]
 pub struct KeysFilter(Vec<Piece>);
 
@@ -22,7 +24,7 @@ enum Change {
 const UNKNOWN: &str = "expected {{ .path }} or {{ .key }}, each perhaps with `| replace \"a\" \"b\"`, `| lowercase` or `| uppercase`";
 
 impl KeysFilter {
-    /// Reads a template. Where it says nothing of the key, all keys would have one path.
+    /// Parses a template. It must use `.key`, or all keys would have the same path.
     pub(super) fn parse(template: &str) -> Result<Self, &'static str> {
         let mut pieces = Vec::new();
         let mut rest = template;
@@ -74,7 +76,7 @@ impl Piece {
     }
 }
 
-/// Words, bars, and texts with their quotation marks.
+/// Splits an action into words, pipes and quoted strings.
 fn words(inner: &str) -> Option<Vec<&str>> {
     let mut words = Vec::new();
     let mut rest = inner.trim_start();

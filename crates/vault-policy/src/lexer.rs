@@ -1,25 +1,27 @@
-//! A policy's text, a token at a time. Vault's policies are HCL in its first version, which other programs left long
-//! ago: its strings have C's escapes, and no quotation mark ends them within `${…}`. What begins with a brace is JSON.
+//! The lexer for policies, which are HCL version 1 or JSON.
+//!
+//! Current HCL libraries implement version 2. In version 1, strings have C's escapes, and a quotation mark
+//! inside `${…}` does not end them. A text that starts with a brace is JSON.
 
 use super::Fault;
 use conclave_types::{name::is_format_character, object};
 
-/// Takes a text apart.
+/// Splits a policy into tokens.
 pub(super) struct Lexer<'t> {
     text: &'t str,
-    /// How far it was read, in bytes.
+    /// The current byte offset.
     at: usize,
     is_json: bool,
 }
 
 #[derive(PartialEq, Debug)]
 pub(super) enum Token {
-    /// A name without quotation marks.
+    /// An unquoted identifier.
     Word(String),
     Text(String),
     Number(Number),
     Bool(bool),
-    /// Only JSON has it.
+    /// JSON only.
     Null,
     /// One of `{}[],=`. JSON's colon is an `=` too.
     Sign(char),
@@ -47,7 +49,7 @@ impl<'t> Lexer<'t> {
         self.is_json
     }
 
-    /// The next token, and where it begins.
+    /// Returns the next token's offset and the token.
     pub(super) fn next(&mut self) -> Result<(usize, Token), Fault> {
         self.skip_blank()?;
         let (at, rest) = (self.at, self.rest());
@@ -113,7 +115,7 @@ impl<'t> Lexer<'t> {
 
     fn number(&mut self) -> Result<Token, Fault> {
         let (at, rest) = (self.at, self.rest());
-        // A sign belongs to it at the beginning, and in an exponent.
+        // A sign is part of the number at its start and in an exponent.
         let mut before = 'e';
         let end = rest.find(|character: char| {
             let is_sign = matches!(character, '+' | '-') && matches!(before, 'e' | 'E');
@@ -148,7 +150,7 @@ impl<'t> Lexer<'t> {
         let begin = self.at;
         let unended = || Fault::at(begin, UNENDED);
         self.at += 1;
-        // Bytes, for a character may be written as several escapes.
+        // Bytes, because one character may be written as several escapes.
         let mut text = Vec::new();
         loop {
             let rest = &self.text.as_bytes()[self.at..];
@@ -182,8 +184,8 @@ impl<'t> Lexer<'t> {
             .map_err(|_| Fault::at(begin, "the escapes of this text make no UTF-8"))
     }
 
-    /// Lines up to one that has nothing but the word after `<<`. After `<<-` all lose the white space that is before
-    /// that word, if all have it.
+    /// Reads lines up to one that has only the word after `<<`. With `<<-`, that line's indentation is
+    /// removed from all lines, provided that all have it.
     fn heredoc(&mut self) -> Result<Token, Fault> {
         let begin = self.at;
         let opening = &self.rest()[2..];
@@ -229,7 +231,7 @@ fn belongs_to_heredocs(character: char) -> bool {
 const UNQUOTED: &str = "text stands between quotation marks (\")";
 const UNENDED: &str = "the text that begins here has no closing quotation mark on its line";
 
-/// What a character says of how a file came about.
+/// The error message for an unexpected character, with a hint at the likely mistake.
 fn unexpected(character: char) -> &'static str {
     match character {
         '\'' => "text stands between double quotation marks (\"), not between single ones",
@@ -243,7 +245,7 @@ fn unexpected(character: char) -> &'static str {
     }
 }
 
-/// As C writes them: `0x1f` and `017` are whole numbers too, but not in JSON.
+/// Parses a number. As in C, `0x1f` and `017` are integers, except in JSON.
 fn number(text: &str, is_json: bool) -> Option<Number> {
     let digits = text.strip_prefix('-').unwrap_or(text);
     let whole = |digits: &str, radix| {
@@ -268,7 +270,7 @@ fn number(text: &str, is_json: bool) -> Option<Number> {
     }
 }
 
-/// How long an escape is, and the bytes that it stands for.
+/// Decodes an escape. Returns its length and the bytes that it stands for.
 fn escape(text: &[u8]) -> Option<(usize, Vec<u8>)> {
     let number = |at: usize, digits: usize, radix: u32| {
         let digits = std::str::from_utf8(text.get(at..at + digits)?).ok()?;
@@ -295,7 +297,7 @@ fn escape(text: &[u8]) -> Option<(usize, Vec<u8>)> {
     }
 }
 
-/// How long `${…}` is, braces within it counted.
+/// The length of a `${…}`, including nested braces.
 fn braced(text: &[u8]) -> Option<usize> {
     let mut depth = 0_usize;
     for (at, byte) in text.iter().enumerate() {

@@ -1,25 +1,25 @@
-//! Vault's policies: what their text says, and what it lets somebody do on a path. Pure: no clock, no store, no network.
+//! Parses and evaluates Vault's ACL policies. It uses no clock, storage or network.
 //!
-//! | file          | idea                                                                     |
-//! |---------------|--------------------------------------------------------------------------|
-//! | `error`       | what is wrong with a text, and where                                     |
-//! | `lexer`       | the text as tokens: HCL in its first version, or JSON                    |
-//! | `parser`      | the tokens as a tree, the same one for both                              |
-//! | `rules`       | the tree as rules for paths, each key read as what it must be            |
-//! | `request`     | what somebody wants to do, and how they may                              |
-//! | `permissions` | what the rules for one path come to, and whether a request keeps them    |
-//! | `parameters`  | what a request says, compared with the values that a rule names          |
-//! | `values`      | allowed and denied values, matched as the handler will read them         |
-//! | `field_types` | the types of request fields, and how their values are read               |
-//! | `keys_filter` | which keys of a list its reader is shown                                 |
-//! | `identity`    | who asks, filled into paths that name them                               |
-//! | `spelling`    | names in which capitals make no difference                               |
-//! | `pattern`     | which paths a rule's path matches, and which of several rules decides    |
-//! | `acl`         | somebody's policies as one, and its decisions                            |
-//! | `built_in`    | the policies that are there from the start                               |
+//! | module | purpose |
+//! |---|---|
+//! | `error` | parse errors and their positions |
+//! | `lexer`, `parser` | HCL version 1 or JSON, parsed into the same tree |
+//! | `rules` | validates the tree and converts it to path rules |
+//! | `request` | a request to evaluate, and the result |
+//! | `permissions` | the merged rules for one path, and their constraints |
+//! | `parameters` | a request's parameters |
+//! | `values` | allowed and denied values, matched as the handler will read them |
+//! | `field_types` | the types of request fields, and how their values are read |
+//! | `keys_filter` | filters the keys of a list |
+//! | `identity` | templated paths |
+//! | `spelling` | case-insensitive names in paths |
+//! | `pattern` | path patterns and their priority |
+//! | `acl` | merges a token's policies and evaluates requests |
+//! | `outline` | a summary of a policy's rules, for imports |
+//! | `built_in` | the built-in policies |
 //!
-//! The references are OpenBao 2.6.2 and Vault 2.0. The syntax of either is accepted, and the stricter decision applies.
-//! Differences are in `docs/api/vault-differences.md`.
+//! The references are OpenBao 2.6.2 and Vault 2.0. The syntax of either is accepted, and the stricter
+//! decision applies. Differences are in `docs/api/vault-differences.md`.
 //!
 //! May depend on `conclave-types` only. The CLI uses it to import policies.
 
@@ -59,16 +59,15 @@ pub use {
 use rules::PathRule;
 use std::borrow::Cow;
 
-/// A policy's text, read.
+/// A parsed policy.
 pub struct Policy {
     rules: Vec<PathRule>,
 }
 
-/// The longest text.
 const TEXT_BYTES_MAX: usize = 1024 * 1024;
 
 impl Policy {
-    /// Reads a text, as editors save it: with or without a byte order mark, its lines ended in any of the three ways.
+    /// Parses a policy. It may have a byte order mark, and LF, CRLF or CR line endings.
     pub fn parse(text: &str) -> Result<Self, PolicyError> {
         read_as(text, rules::read).map(|rules| Self { rules })
     }
@@ -78,7 +77,7 @@ impl Policy {
         self.rules.len()
     }
 
-    /// Whether it depends on who asks.
+    /// Whether any path has an identity template.
     pub fn is_templated(&self) -> bool {
         self.rules.iter().any(|rule| rule.path.is_templated())
     }
@@ -89,7 +88,7 @@ impl Policy {
     }
 }
 
-/// Reads a text in the language of policies as whatever its fields say.
+/// Parses HCL or JSON, and converts its top-level fields with `read`.
 pub fn read_as<T>(text: &str, read: impl FnOnce(Vec<Field>) -> Result<T, Fault>) -> Result<T, PolicyError> {
     if text.len() > TEXT_BYTES_MAX {
         return Err(PolicyError::TooLong {

@@ -1,5 +1,5 @@
-//! What a request says beside its path, compared with the values that a rule names. Values may be secrets: they are
-//! compared where they lie, or in memory that is wiped.
+//! A request's parameters, and their comparison with the values in a rule. Values may be secrets, so they are
+//! compared in place or in memory that is wiped.
 
 use super::{
     field_types::Kind,
@@ -10,13 +10,13 @@ use conclave_types::object::{self, Object};
 use serde_json::value::RawValue;
 use zeroize::Zeroizing;
 
-/// What a request says beside its path.
+/// The parameters of a request.
 #[derive(Clone, Copy)]
 pub enum Parameters<'a> {
     None,
     /// The fields of its body.
     Body(&'a Object),
-    /// Its query, as it came.
+    /// Its query string, still percent-encoded.
     Query(&'a str),
     /// The fields of its body, with the types that its handler reads them as.
     Typed(TypedBody<'a>),
@@ -39,7 +39,7 @@ pub(super) enum Given<'a> {
 }
 
 impl Parameters<'_> {
-    /// Whether each of them, with its name, is as it should be.
+    /// Whether `is_right` holds for the name and value of every parameter.
     pub(super) fn all(&self, mut is_right: impl FnMut(&str, Given<'_>) -> bool) -> bool {
         match self {
             Self::None => true,
@@ -68,7 +68,7 @@ impl Parameters<'_> {
         !self.all(|name, _| name != wanted)
     }
 
-    /// A value's text: of several, the first counts.
+    /// The text of a parameter's first value.
     pub(super) fn text(&self, wanted: &str) -> Option<String> {
         let mut found = None;
         self.all(|name, value| {
@@ -95,7 +95,7 @@ impl Given<'_> {
         }
     }
 
-    /// Whether it is one of these values. Of no value at all, each is one.
+    /// Whether it matches one of these values. An empty list matches everything.
     pub(super) fn is_among(&self, values: &[Value]) -> bool {
         let is = |value: &Value| match (value, self) {
             (Value::Text(pattern), Self::Text(text)) => matches(pattern, text),
@@ -109,7 +109,7 @@ impl Given<'_> {
     }
 }
 
-/// A star at the beginning or the end stands for any text, but a star alone only for itself.
+/// A leading or trailing `*` matches any text. A lone `*` matches only itself.
 pub(super) fn matches(pattern: &str, text: &str) -> bool {
     if pattern.len() < 2 {
         return pattern == text;
@@ -128,7 +128,7 @@ fn is_equal(value: &Value, json: &str) -> bool {
         Value::Bool(is_true) => json == if *is_true { "true" } else { "false" },
         Value::Number(Number::Whole(number)) => match json.parse::<i64>() {
             Ok(json) => json == *number,
-            // Such as 1.0, which is 1.
+            // For example 1.0, which equals 1.
             Err(_) => json.parse() == Ok(*number as f64),
         },
         Value::Number(Number::Real(number)) => json.parse() == Ok(*number),
@@ -154,7 +154,7 @@ mod tests {
     use super::*;
     use crate::parser;
 
-    /// Whether a parameter of this value is in a rule's list.
+    /// Whether a parameter with this value matches a rule's list.
     fn is_among(list: &str, json: &str) -> bool {
         let mut fields = parser::parse(&format!("a = {list}")).unwrap_or_else(|_| panic!("{list}"));
         let Value::List(nodes) = fields.remove(0).node.value else {

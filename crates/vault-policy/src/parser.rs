@@ -1,12 +1,12 @@
-//! The tokens of a policy as a tree. What stands between a name and its brace is a level of its own: `path "a" { … }` is
-//! `{"path": {"a": { … }}}`, so that both languages give the same tree.
+//! Parses a policy's tokens into a tree. Each block label is a level of its own, so `path "a" { … }` and
+//! `{"path": {"a": { … }}}` give the same tree.
 
 use super::{
     Fault,
     lexer::{Lexer, Number, Token},
 };
 
-/// A value, and where it begins.
+/// A value and its byte offset.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Node {
     pub at: usize,
@@ -20,11 +20,11 @@ pub enum Value {
     Number(Number),
     Text(String),
     List(Vec<Node>),
-    /// In the order in which they stand. The same name may do so several times.
+    /// The fields in source order. A name may repeat.
     Object(Vec<Field>),
 }
 
-/// A named value, and where its name begins.
+/// A named value and the byte offset of its name.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Field {
     pub at: usize,
@@ -35,7 +35,7 @@ pub struct Field {
 /// How deep values may be nested, labels included.
 const DEPTH_MAX: usize = 32;
 
-/// Reads a whole text.
+/// Parses a whole text.
 pub(super) fn parse(text: &str) -> Result<Vec<Field>, Fault> {
     let mut lexer = Lexer::new(text);
     let next = lexer.next()?;
@@ -57,14 +57,14 @@ pub(super) fn parse(text: &str) -> Result<Vec<Field>, Fault> {
 
 struct Parser<'t> {
     lexer: Lexer<'t>,
-    /// Not taken yet.
+    /// The lookahead token.
     next: (usize, Token),
     depth: usize,
 }
 
 impl Parser<'_> {
     fn take(&mut self) -> Result<(usize, Token), Fault> {
-        // Behind the end there is nothing to be read.
+        // Do not read past the end.
         if self.next.1 == Token::End {
             return Ok((self.next.0, Token::End));
         }
@@ -72,7 +72,7 @@ impl Parser<'_> {
         Ok(std::mem::replace(&mut self.next, next))
     }
 
-    /// Fields up to their end, which is taken.
+    /// Parses fields up to and including the `end` token.
     fn fields(&mut self, end: &Token) -> Result<Vec<Field>, Fault> {
         let mut fields = Vec::new();
         while self.next.1 != *end {
@@ -83,7 +83,7 @@ impl Parser<'_> {
         Ok(fields)
     }
 
-    /// Takes a comma, which may follow the last of several too.
+    /// Consumes a comma. A trailing one is allowed.
     fn separated(&mut self, end: &Token, is_needed: bool) -> Result<(), Fault> {
         if self.next.1 == Token::Sign(',') {
             self.take()?;
@@ -169,7 +169,7 @@ mod tests {
     use super::*;
     use serde_json::{Map, Value as Json, json};
 
-    /// Without places. Of a name that stands there several times, the last counts.
+    /// Converts a tree to JSON, without offsets. The last of repeated names wins.
     fn shown(value: &Value) -> Json {
         match value {
             Value::Null => Json::Null,
@@ -242,7 +242,7 @@ mod tests {
         ] {
             assert_eq!(read(text).ok(), serde_json::from_str(text).ok(), "{text}");
         }
-        // As editors of JSON forget it, and OpenBao takes it.
+        // OpenBao accepts trailing commas in JSON.
         assert_eq!(read(r#"{"a": [1,],}"#), Ok(json!({"a": [1]})));
     }
 }

@@ -1,26 +1,26 @@
-//! The path of a rule, and which of several that match a path decides.
+//! The path patterns of rules, and their priority when several match.
 
 use std::cmp::Reverse;
 
-/// Which paths a rule is for.
+/// The paths that a rule matches.
 pub(super) enum Pattern<'p> {
     /// One path.
     Exact(&'p str),
-    /// Those that begin so, as for `secret/*`.
+    /// All paths with this prefix, as for `secret/*`.
     Prefix(&'p str),
     /// Those that [`Wildcards`] match.
     Wildcards(&'p str),
 }
 
-/// A path with `+` in it, which stands for any one part, and perhaps with `*` at its end.
+/// A pattern with `+`, which matches any one segment, and optionally a final `*`.
 pub(super) struct Wildcards {
     weight: Weight,
     /// Without the star.
     path: String,
 }
 
-/// How much a pattern with wildcards says. The greatest of those that match decides: the one whose first wildcard comes
-/// last, then one without a star, with fewer `+`, and the longest.
+/// The priority of a pattern. The highest match decides: the one whose first wildcard comes last, then one
+/// without `*`, then one with fewer `+`, then the longest.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Weight {
     literal_bytes: usize,
@@ -42,7 +42,7 @@ impl<'p> Pattern<'p> {
 }
 
 impl Weight {
-    /// That of a path with only a star, which is not in it here.
+    /// The priority of a prefix pattern. The length excludes the `*`.
     pub(super) fn of_prefix(length_bytes: usize) -> Self {
         Self {
             literal_bytes: length_bytes,
@@ -57,7 +57,7 @@ impl Wildcards {
     pub(super) fn of(pattern: &str) -> Self {
         let path = pattern.strip_suffix('*').unwrap_or(pattern);
         let weight = Weight {
-            // Any `+` counts here, also one within a name.
+            // Any `+` counts here, even one inside a segment.
             literal_bytes: path.find('+').unwrap_or(path.len()),
             is_whole: path.len() == pattern.len(),
             wildcards: Reverse(path.split('/').filter(|part| *part == "+").count()),
@@ -71,7 +71,7 @@ impl Wildcards {
         self.weight
     }
 
-    /// What decides between equal weights.
+    /// The pattern's text, which breaks ties between equal weights.
     pub(super) fn path(&self) -> &str {
         &self.path
     }
@@ -93,7 +93,7 @@ impl Wildcards {
         !self.weight.is_whole || parts.next().is_none()
     }
 
-    /// Whether it may match something in a folder, which ends in a slash.
+    /// Whether the pattern may match something in a directory, which ends in a slash.
     pub(super) fn reaches(&self, folder: &str) -> bool {
         let mut wanted = self.path.split('/');
         let mut parts = folder.trim_end_matches('/').split('/');

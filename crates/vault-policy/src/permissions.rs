@@ -1,4 +1,4 @@
-//! What the rules for one path come to, and whether a request keeps them.
+//! Merges the rules for one path, and checks a request against their capabilities and constraints.
 
 use super::{
     keys_filter::KeysFilter,
@@ -12,32 +12,32 @@ use std::{
     time::Duration,
 };
 
-/// All rules for one path as one.
+/// The merged rules for one path.
 #[derive(Clone)]
 pub(super) enum Rule {
-    /// Whatever others allow.
+    /// Overrides all other rules for the path.
     Deny,
     Permit(Box<Permissions>),
 }
 
-/// By parameter, in lower case. No values at all stand for every one.
+/// Values by lowercase parameter name. An empty list matches any value.
 pub(super) type Values = BTreeMap<String, Vec<Value>>;
 
 #[derive(Clone, Default)]
 pub(super) struct Permissions {
     pub(super) capabilities: Capabilities,
-    /// `None` in these two: any, or none.
+    /// The limits on the wrapping TTL. If both are `None`, wrapping is optional.
     pub(super) wrap_min: Option<Duration>,
     pub(super) wrap_max: Option<Duration>,
     pub(super) allowed: Values,
     pub(super) denied: Values,
-    /// In lower case.
+    /// The required parameters, in lowercase.
     pub(super) required: BTreeSet<String>,
     pub(super) page_max: Option<u64>,
     pub(super) keys: Option<KeysFilter>,
 }
 
-/// What a rule can allow, in the order in which it is shown.
+/// A capability. The order is that of responses.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Capability {
     Create,
@@ -50,7 +50,7 @@ pub(super) enum Capability {
     Update,
 }
 
-/// A set of them, a bit each.
+/// A bit set of capabilities.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Capabilities(u8);
 
@@ -66,7 +66,7 @@ impl Rule {
         }
     }
 
-    /// Nothing where it denies.
+    /// Empty for a deny rule.
     pub(super) fn capabilities(&self) -> Capabilities {
         match self {
             Self::Deny => Capabilities::default(),
@@ -83,7 +83,8 @@ impl Rule {
 }
 
 impl Permissions {
-    /// Capabilities add up, and so do limits: where only one rule has a limit, it holds for all.
+    /// Capabilities and constraints both accumulate: a limit that only one rule has applies to the merged
+    /// rule.
     fn add(&mut self, other: &Self) {
         self.capabilities.0 |= other.capabilities.0;
         self.wrap_min = least(self.wrap_min, other.wrap_min);
@@ -117,7 +118,7 @@ impl Permissions {
         })
     }
 
-    /// Whether an answer is wrapped as it must be.
+    /// Whether the requested wrapping TTL is within the limits.
     fn is_wrapped(&self, wrap_for: Option<Duration>) -> bool {
         if self.wrap_min.is_none() && self.wrap_max.is_none() {
             return true;
@@ -127,7 +128,7 @@ impl Permissions {
         })
     }
 
-    /// Whether a request says what it must, and nothing that it must not.
+    /// Whether the parameters satisfy the required, allowed and denied lists.
     fn are_kept_by(&self, parameters: &Parameters<'_>) -> bool {
         if !self.required.iter().all(|name| parameters.has(name)) {
             return false;
@@ -147,7 +148,7 @@ impl Permissions {
         })
     }
 
-    /// `None`: too much is asked.
+    /// Applies `pagination_limit`. `None` denies the request, and an inner `Some` replaces its `limit`.
     fn limit(&self, parameters: &Parameters<'_>) -> Option<Option<u64>> {
         const NAME: &str = "limit";
         const MAX: &str = "max";
@@ -166,7 +167,7 @@ impl Permissions {
     }
 }
 
-/// Stands for all parameters that are not named.
+/// Stands for all parameters that are not listed.
 const OTHERS: &str = "*";
 
 fn least<T: Ord>(one: Option<T>, other: Option<T>) -> Option<T> {
@@ -176,7 +177,7 @@ fn least<T: Ord>(one: Option<T>, other: Option<T>) -> Option<T> {
     }
 }
 
-/// Where one of both has every value, both have.
+/// Merges value lists. If either matches any value, so does the result.
 fn add_values(into: &mut Values, other: &Values) {
     for (name, values) in other {
         match into.get_mut(name) {

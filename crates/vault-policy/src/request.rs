@@ -1,39 +1,40 @@
-//! What somebody wants to do, and how they may.
+//! A request that an ACL evaluates, and the result if it is allowed.
 
 use super::{keys_filter::KeysFilter, parameters::Parameters, permissions::Capability};
 use conclave_types::name::NamespacePath;
 use std::time::Duration;
 
-/// What somebody wants to do.
+/// A request as policies see it.
 #[derive(Clone, Copy)]
 pub struct Request<'a> {
     pub namespace: &'a NamespacePath,
-    /// Within the namespace, as `secret/data/a`. That of a list ends in a slash.
+    /// The path within the namespace, such as `secret/data/a`. That of a list ends in a slash.
     pub path: &'a str,
     pub operation: Operation,
     pub parameters: Parameters<'a>,
-    /// How long its answer is to be wrapped.
+    /// The requested wrapping TTL.
     pub wrap_for: Option<Duration>,
 }
 
-/// What is asked of a path.
+/// The Vault operation of a request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Operation {
-    /// A write where nothing is yet. Only few paths tell it from an update.
+    /// A write to something that does not exist. Only routes with an existence check distinguish it from an
+    /// update.
     Create,
     Read,
     Update,
     Patch,
     Delete,
     List,
-    /// A list of all that lies below.
+    /// A recursive list.
     Scan,
-    /// What a path is for. Everybody may ask.
+    /// Path help, which needs no particular capability.
     Help,
 }
 
 impl Operation {
-    /// As audit records call it.
+    /// The name in the audit log.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Create => "create",
@@ -48,19 +49,19 @@ impl Operation {
     }
 }
 
-/// How a request may be done.
+/// The details of an allowed request.
 #[derive(Clone, Copy)]
 pub struct Allowed<'a> {
-    /// Whether it may be done on protected paths, too.
+    /// Whether the rule also grants `sudo`.
     pub with_sudo: bool,
-    /// What a list's `limit` is, in place of what was asked; 0 stands for all.
+    /// The `limit` that replaces the one that a list requested. 0 means all.
     pub limit: Option<u64>,
-    /// Which keys of a list are shown: [`super::Acl::shows`].
+    /// The filter for the keys of a list. See [`super::Acl::shows`].
     pub keys: Option<&'a KeysFilter>,
 }
 
 impl Operation {
-    /// What it needs, if anything.
+    /// The capability that the operation requires, if any.
     pub(super) fn capability(self) -> Option<Capability> {
         match self {
             Self::Create => Some(Capability::Create),
@@ -74,7 +75,7 @@ impl Operation {
         }
     }
 
-    /// Whether it asks what lies below a path.
+    /// Whether it is a list or a scan.
     pub(super) fn is_listing(self) -> bool {
         matches!(self, Self::List | Self::Scan)
     }

@@ -1,5 +1,5 @@
-//! A policy's tree as rules for paths. Each key is read as what it must be, and an unknown one is refused: it may be a
-//! limit that is misspelt.
+//! Converts a policy's tree to path rules. An unknown key is rejected, because it may be a misspelt
+//! constraint.
 
 use super::{
     Fault, field_types,
@@ -12,10 +12,10 @@ use super::{
 use jiff::Timestamp;
 use std::time::Duration;
 
-/// What a policy says of a path.
+/// One `path` block of a policy.
 pub(super) struct PathRule {
     pub(super) path: Template,
-    /// The last millisecond in which it holds.
+    /// The last millisecond before the rule expires.
     pub(super) until_ms: Option<u64>,
     pub(super) rule: Rule,
     /// It grants access to a feature of Vault that does not exist here.
@@ -25,10 +25,10 @@ pub(super) struct PathRule {
 /// Capabilities for Vault's event notifications and snapshot recovery. They only grant access, so ignoring them is safe.
 const UNSUPPORTED_CAPABILITIES: [&str; 2] = ["subscribe", "recover"];
 
-/// The most of them in one policy.
+/// The maximum number of rules in a policy.
 pub(super) const RULES_MAX: usize = 10_000;
 
-/// Reads a policy's fields.
+/// Converts a policy's top-level fields.
 pub(super) fn read(fields: Vec<Field>) -> Result<Vec<PathRule>, Fault> {
     let mut rules = Vec::new();
     for Field { at, name, node } in fields {
@@ -46,7 +46,7 @@ pub(super) fn read(fields: Vec<Field>) -> Result<Vec<PathRule>, Fault> {
                     }
                 }
             }
-            // It is stored under another one.
+            // Ignored: the request's path names the policy.
             "name" => drop(text(node)?),
             _ => return Err(Fault::at(at, "unknown key; known here are path and name")),
         }
@@ -91,7 +91,7 @@ fn rule(at: usize, path: &str, fields: Vec<Field>) -> Result<PathRule, Fault> {
                     add(&mut permissions, *capability);
                 }
             }
-            // Fields would be meant as rules.
+            // An object here was probably meant as rules.
             "comment" if matches!(node.value, Value::Object(_)) => {
                 return Err(Fault::at(node.at, "expected text"));
             }
@@ -164,7 +164,7 @@ const KEYS: [&str; 13] = [
     "subscribe_event_types",
 ];
 
-/// `None`: what takes all others away.
+/// Parses a capability. `None` stands for `deny`.
 fn capability(node: Node) -> Result<Option<Capability>, Fault> {
     let at = node.at;
     let name = text(node)?;
@@ -180,7 +180,7 @@ fn capability(node: Node) -> Result<Option<Capability>, Fault> {
     })
 }
 
-/// The form from before there were capabilities.
+/// Expands the legacy `policy = "…"` form into capabilities.
 fn shorthand(node: Node) -> Result<&'static [Option<Capability>], Fault> {
     use Capability::{Create, Delete, List, Read, Sudo, Update};
     static SUDO: [Option<Capability>; 6] = [
@@ -205,7 +205,8 @@ fn shorthand(node: Node) -> Result<&'static [Option<Capability>], Fault> {
     }
 }
 
-/// An object's fields, or those of several: what writes JSON from HCL makes lists of them. `null` is none.
+/// Returns the fields of an object, or of each object in a list, as HCL-to-JSON converters write blocks.
+/// `null` has none.
 pub fn objects(node: Node) -> Result<Vec<Vec<Field>>, Fault> {
     let nodes = match node.value {
         Value::List(nodes) => nodes,
@@ -236,7 +237,7 @@ fn text(node: Node) -> Result<String, Fault> {
     }
 }
 
-/// Adds the values that each parameter may or must not have. Their names count without regard to case.
+/// Adds the allowed or denied values of each parameter. Parameter names are case-insensitive.
 fn values(node: Node, into: &mut Values) -> Result<(), Fault> {
     for parameter in objects(node)?.into_iter().flatten() {
         let values = list(parameter.node)?.into_iter().map(|node| node.value);
@@ -262,7 +263,7 @@ fn time_ms(node: Node) -> Result<Option<u64>, Fault> {
     said(node, EXPECTED, |text| {
         let seconds = || Timestamp::from_second(text.parse().ok()?).ok();
         let time = text.parse().ok().or_else(seconds)?;
-        // What was before 1970 is over too.
+        // A time before 1970 has expired too.
         Some(u64::try_from(time.as_millisecond()).unwrap_or(0))
     })
 }
@@ -273,7 +274,7 @@ fn page_max(node: Node) -> Result<Option<u64>, Fault> {
     Ok(max.filter(|max| *max != 0))
 }
 
-/// Reads text that may be empty, which says nothing.
+/// Parses a string value with `read`. An empty string counts as unset.
 fn said<T>(
     node: Node,
     expected: &'static str,

@@ -1,9 +1,10 @@
-//! Names in which capitals make no difference: those of policies, entities, groups, users, roles and CRLs. A rule for one holds in
-//! every spelling of it: none is walked round, and none misses whom it means.
+//! Case folding for the case-insensitive names in paths: those of policies, entities, groups, users, roles
+//! and CRLs. A rule for such a name applies to every spelling, so a deny cannot be bypassed and an allow does
+//! not miss.
 
 use std::borrow::Cow;
 
-/// What such names follow, within a namespace.
+/// The path prefixes, within a namespace, that such a name follows.
 const NAMES: [&str; 4] = [
     "sys/policies/acl/",
     "sys/policy/",
@@ -21,7 +22,8 @@ pub(super) fn has_name(path: &str) -> bool {
     name_at(path).is_some()
 }
 
-/// A whole path, its name in small letters. That of a rule may begin with any namespace, and a `+` may stand for anything.
+/// Lowercases the name in a full path. A rule's path may start with any namespace, and a `+` may stand for
+/// any segment.
 pub(super) fn folded(path: &str) -> Cow<'_, str> {
     let segments = || {
         let after_slashes = path.match_indices('/').map(|(slash, _)| slash + 1);
