@@ -1,5 +1,5 @@
-//! The audit device that there is: the cluster's own audit, which is always on. And what stands for a text where
-//! `conclave audit follow --format vault` writes it.
+//! `sys/audit` and `sys/audit-hash`. The only audit device is the cluster's own audit log, which is always
+//! on. The hashes are those that `conclave audit follow --format vault` writes.
 
 use conclave_api::Answer;
 use conclave_cluster::model::Action;
@@ -16,10 +16,9 @@ use conclave_vault::{
 use hyper::StatusCode;
 use serde_json::json;
 
-/// Its path, as OpenBao has them.
+/// The path of the built-in device, with a trailing slash as in OpenBao.
 const DEVICE: &str = "conclave/";
 
-/// Its paths.
 pub(super) fn routes() -> Vec<(&'static str, At)> {
     use Action::{Info, Put};
     let all = || {
@@ -77,7 +76,7 @@ async fn enable(_: Call) -> Refusal {
     )
 }
 
-/// One that is not there is as good as disabled.
+/// Disabling a device that does not exist succeeds.
 async fn disable(path: Rest) -> Result<Answer, Refusal> {
     if is_device(&path) {
         return Err(invalid(

@@ -1,4 +1,4 @@
-//! Which nodes there are, who leads, and handing the lead over.
+//! `sys/ha-status` and `sys/step-down`: lists the nodes and transfers leadership.
 
 use conclave_api::Answer;
 use conclave_cluster::model::Action::Operate;
@@ -15,7 +15,6 @@ use hyper::StatusCode;
 use serde_json::{Value, json};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-/// Its paths.
 pub(super) fn routes() -> Vec<(&'static str, At)> {
     vec![
         (
@@ -34,10 +33,10 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
     ]
 }
 
-/// How long another node is waited for that is to lead.
+/// The timeout for a leadership transfer.
 const HAND_OVER_TIME: Duration = Duration::from_secs(30);
 
-/// Nodes do not know by which addresses clients reach the others.
+/// `api_address` is empty, because nodes do not know each other's client addresses.
 async fn show(call: Call) -> Result<Answer, Refusal> {
     let members = call.edge.operator.standing_members(&call.caller).await?;
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
@@ -59,7 +58,7 @@ async fn show(call: Call) -> Result<Answer, Refusal> {
     Ok(envelope::answer_on_top(&call.caller, &json!({ "nodes": nodes })))
 }
 
-/// Whichever node is asked, it is the leader that hands over.
+/// The leader steps down, whichever node gets the request.
 async fn step_down(call: Call) -> Result<Answer, Refusal> {
     let operator = &call.edge.operator;
     operator

@@ -1,5 +1,8 @@
-//! Which pages in browsers may call this API: those of the origins that the node's configuration lists. The entrance lets in
-//! no others. A page may read what it asked for by a token that it has; the certificate of whoever looks at it stays away.
+//! CORS for Vault's API, and the `sys/config/cors` and `sys/config/ui/headers` routes.
+//!
+//! The node's configuration lists the allowed origins, and the listener rejects all others. A page can read
+//! the responses to requests with its own token. Credentials are not allowed, so it cannot use the browser's
+//! client certificate.
 
 use axum::{
     extract::Request,
@@ -23,7 +26,6 @@ use hyper::{
 };
 use serde_json::json;
 
-/// Its paths.
 pub(super) fn routes() -> Vec<(&'static str, At)> {
     let at = |about| At::new(about).on(Terms::WANTS_SUDO).only_in_root();
     let headers = || at("Nothing: no pages are served to which headers could be added.");
@@ -67,11 +69,11 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
     ]
 }
 
-/// What a page may say beside what it always may.
+/// The request headers that a page may send, in addition to the safelisted ones.
 const HEADERS: &str = "Content-Type, Authorization, X-Requested-With, X-Vault-Namespace, X-Vault-Request, X-Vault-Token, \
                        X-Vault-Wrap-TTL";
 const METHODS: &str = "DELETE, GET, LIST, PATCH, POST, PUT, SCAN";
-/// For how long a browser need not ask again whether a page may.
+/// How long a browser may cache a preflight response.
 const MAX_AGE_S: &str = "300";
 
 async fn show(call: Call) -> Result<Answer, Refusal> {
@@ -91,7 +93,7 @@ async fn show(call: Call) -> Result<Answer, Refusal> {
     Ok(envelope::answer_on_top(&call.caller, &shown))
 }
 
-/// They are looked at before anybody is identified, and so by a node that has no keys.
+/// Origins cannot be stored in the cluster: they are checked before authentication, also on a sealed node.
 async fn refuse() -> Refusal {
     invalid(
         "each node's configuration says which pages may call it: change api.allowed_origins there, and restart it",
@@ -110,7 +112,7 @@ async fn refuse_header() -> Refusal {
     invalid("no pages are served here to which headers could be added")
 }
 
-/// Has a request answered so that the page which sent it may read that. Browsers ask first whether it may.
+/// The CORS middleware. It responds to preflight requests and allows the origin to read responses.
 pub(crate) async fn readable(request: Request, next: Next) -> Response {
     let Some(origin) = request.headers().get(ORIGIN).cloned() else {
         return next.run(request).await;

@@ -1,4 +1,4 @@
-//! What a token's holder may do on some paths: his own, or another's whom he knows.
+//! `sys/capabilities`: reports a token's capabilities on paths, for the caller's token or another one.
 
 use conclave_api::Answer;
 use conclave_cluster::model::Action;
@@ -18,7 +18,6 @@ use conclave_vault::{
 };
 use std::collections::BTreeMap;
 
-/// Its paths.
 pub(super) fn routes() -> Vec<(&'static str, At)> {
     const PATHS: Field = field("paths", Kind::Texts, "The paths that are asked about.");
     const PATH: Field = field("path", Kind::Texts, "The former name of `paths`.");
@@ -59,7 +58,7 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
     ]
 }
 
-/// The most paths that are asked about at once.
+/// The maximum number of paths in a request.
 const PATHS_MAX: usize = 4_096;
 
 pub(super) async fn of_self(call: Call, body: Body) -> Result<Answer, Refusal> {
@@ -100,8 +99,8 @@ pub(super) async fn of_accessor(call: Call, body: Body) -> Result<Answer, Refusa
     answer(&call, &fields, (namespace, Some(&found.content))).await
 }
 
-/// What a token of this namespace may do on the paths that the request names. `None`: the root token of a development
-/// cluster.
+/// Responds with a token's capabilities on the requested paths. `token` is `None` for the root token of a
+/// development cluster.
 async fn answer(
     call: &Call,
     fields: &Fields,

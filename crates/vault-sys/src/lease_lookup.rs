@@ -1,11 +1,11 @@
-//! What the endpoints for single leases and for prefixes share.
+//! Helpers that the routes for single leases and for prefixes share.
 
 use conclave_api::Answer;
 use conclave_service::leases::By;
 use conclave_vault::{call::Call, errors::Refusal, lease_id::parsed, tokens::AnyToken};
 use hyper::StatusCode;
 
-/// The lease of the request's namespace that has this id, as it is now.
+/// Finds the lease with this ID in the request's namespace, after a read barrier.
 pub(super) async fn find(call: &Call, id: &str) -> Result<Option<AnyToken>, Refusal> {
     let Some((path, lease)) = parsed(id) else {
         return Ok(None);
@@ -14,7 +14,7 @@ pub(super) async fn find(call: &Call, id: &str) -> Result<Option<AnyToken>, Refu
     Ok(found.filter(|found| found.description().content.path == path))
 }
 
-/// A prefix as a folder: nothing, or with one slash at its end.
+/// Normalizes a prefix to a directory: empty, or with one trailing slash.
 pub(super) fn folder(prefix: Option<&str>) -> String {
     match prefix.unwrap_or_default().trim_end_matches('/') {
         "" => String::new(),
@@ -22,7 +22,7 @@ pub(super) fn folder(prefix: Option<&str>) -> String {
     }
 }
 
-/// It is done in any case. Whoever did not want to wait is told that it was begun, as they expect.
+/// The response to a revocation. It is always complete, but a caller that sent `sync=false` expects a 202.
 pub(super) fn done(sync: Option<bool>) -> Answer {
     Answer::empty(match sync {
         Some(false) => StatusCode::ACCEPTED,

@@ -1,5 +1,5 @@
-//! `sys/leases/`: what was lent, found by an id that says by which path it was asked for. Only service tokens and wrapping tokens have
-//! leases. Tokens are renewed at `auth/token/`.
+//! `sys/leases/`: looks up, lists and revokes leases. A lease ID starts with the path that issued it. Only
+//! service tokens and wrapping tokens have leases, and tokens are renewed at `auth/token/`.
 
 use super::{
     lease_lookup::{done, find, folder},
@@ -146,7 +146,7 @@ async fn lookup(call: Call, body: Body) -> Result<Answer, Refusal> {
     Ok(envelope::answer(&call.caller, &shown))
 }
 
-/// What follows a prefix in the ids of leases, up to the next slash.
+/// Lists the next segment of the lease IDs below a prefix.
 async fn list(call: Call) -> Result<Answer, Refusal> {
     let (address, leases) = (&call.address, &call.edge.leases);
     leases
@@ -183,12 +183,13 @@ async fn add_keys<T: Indexed>(
     Ok(())
 }
 
-/// The folders between this one and what was lent by a path: `login/` or nothing. `None`: it does not lie there.
+/// The subdirectories between `folder` and a lease that `path` issued, such as `login/`. `None` if the lease
+/// is not below `folder`.
 fn below(path: &str, folder: &str) -> Option<String> {
     format!("{path}/").strip_prefix(folder).map(str::to_owned)
 }
 
-/// Tokens live longer where tokens are renewed: this says why it does nothing.
+/// Always fails, with the reason: tokens are renewed at `auth/token/`.
 async fn renew(call: Call, body: Body) -> Result<Answer, Refusal> {
     let fields = Fields::read(&body)?;
     fields.lifetime("increment")?;
@@ -209,7 +210,7 @@ async fn revoke(call: Call, body: Body) -> Result<Answer, Refusal> {
     Ok(done(sync))
 }
 
-/// Other leases are neither listed nor counted so.
+/// Lists or counts irrevocable leases, of which there are none. No other `type` is supported.
 async fn irrevocable(call: Call) -> Result<Answer, Refusal> {
     let wanted = query::parameter(call.query(), "type").unwrap_or_default();
     if !wanted.eq_ignore_ascii_case("irrevocable") {

@@ -1,28 +1,25 @@
-//! Vault's `system` backend at `sys/`, and the router that puts status endpoints, CORS and quotas in front of all backends.
-//! The handlers for policies, wrapping and locked users are in `conclave-vault`, next to their records.
+//! Vault's `system` backend at `sys/`, and the router that puts status endpoints, CORS and quotas in front of
+//! all backends. The handlers for policies, wrapping and locked users are in `conclave-vault`, next to their
+//! records.
 //!
-//! | file       | idea                                                       |
-//! |------------|------------------------------------------------------------|
-//! | `standing` | how a node stands, for whoever asks                         |
-//! | `node_state` | what the status and unseal endpoints share                |
-//! | `lease_lookup` | what the lease endpoints share                          |
-//! | `ui`       | what clients ask before they begin                          |
-//! | `mounts`   | stores and ways to log in: which there are, and changing them |
-//! | `wanted`   | what a request wants of one                                 |
-//! | `remount`  | moving one                                                  |
-//! | `namespaces` | which there are, and changing them                        |
-//! | `leases`   | what was lent, by ids                                       |
-//! | `revoke_prefix` | ending all that was lent by paths that begin so        |
-//! | `seal`     | opening and closing a node by shares of its key             |
-//! | `availability` | who leads, which nodes there are                        |
-//! | `host`     | the machine, metrics, versions                              |
-//! | `raft`     | members, snapshots                                          |
-//! | `browsers` | which pages may call                                        |
-//! | `audit`    | the audit device, and how it hides a text                   |
-//! | `tools`    | random bytes, hashes                                        |
-//! | `password_policies` | how passwords are made                             |
-//! | `capabilities` | what a token may do on a path                           |
-//! | `quotas`   | how many requests are served                                |
+//! | module | purpose |
+//! |---|---|
+//! | `status`, `node_state` | health, seal status and leader, served without a token |
+//! | `seal` | init, seal, unseal, rekey, root token generation and key rotation |
+//! | `ui` | the preflight requests of clients |
+//! | `mounts`, `mount_request`, `mount_config` | enables, tunes and disables mounts |
+//! | `remount` | moves a mount |
+//! | `namespaces` | creates, lists and deletes namespaces |
+//! | `leases`, `revoke_prefix`, `lease_lookup` | looks up and revokes leases |
+//! | `availability` | HA status and step-down |
+//! | `raft` | members, autopilot state and snapshots |
+//! | `host` | host information, metrics and counters |
+//! | `cors` | CORS |
+//! | `audit` | the audit device and its hashes |
+//! | `tools` | random bytes and hashes |
+//! | `password_policies` | password generation |
+//! | `capabilities` | a token's capabilities on paths |
+//! | `quotas` | rate limit quotas |
 //!
 //! May depend on `conclave-vault` and the crates below it, never on another secrets engine or auth method.
 
@@ -68,8 +65,8 @@ use tower::ServiceExt;
 /// The `system` backend, at `sys/`.
 pub static BACKEND: Backend = Backend::new(Engine::System, "sys", routes);
 
-/// The router of everything below `/v1/`. Status endpoints are served whatever else the node knows. All other requests go to
-/// one of `backends`, within their quota.
+/// The router of everything below `/v1/`. Status endpoints are served even by a sealed or partitioned node.
+/// All other requests go to one of `backends`, within their quota.
 pub fn router(edge: Arc<Edge>, backends: Backends) -> Router {
     let status = standing::router().with_state(edge.clone());
     let table = quotas::limited(table(backends, edge.clone()), edge.clone());

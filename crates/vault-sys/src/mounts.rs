@@ -1,5 +1,5 @@
-//! What is mounted in a namespace: stores at `sys/mounts`, ways to log in at `sys/auth`. Both are one, but for `auth/` before
-//! the path of the latter.
+//! `sys/mounts` and `sys/auth`: enables, reads, tunes and disables secrets engines and auth methods. Both are
+//! mounts, and the path of an auth method starts with `auth/`.
 
 use super::{
     mount_config,
@@ -25,14 +25,14 @@ use conclave_vault::{
 use serde_json::{Map, Value, json};
 use std::sync::{Arc, Mutex, PoisonError};
 
-/// Which of the two.
+/// The mount table that a route operates on.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Table {
     Stores,
     Logins,
 }
 
-/// What follows a mount's path where it is about its configuration.
+/// The path suffix that selects a mount's settings.
 const TUNE: &str = "/tune";
 
 pub(super) fn routes() -> Vec<(&'static str, At)> {
@@ -151,7 +151,8 @@ impl Table {
 
     async fn disable(self, call: &Call, said: &str) -> Result<Answer, Refusal> {
         let path = self.path(said);
-        // Who may take stores away may not take ways to log in: that wants `sudo`, at their own path.
+        // Disabling an auth method requires `sudo` at `sys/auth`, so it must not be possible through
+        // `sys/mounts`.
         if self == Self::Stores && path.starts_with(Self::Logins.prefix()) {
             return Err(invalid(format!("cannot unmount {path:?}")));
         }
@@ -168,7 +169,7 @@ impl Table {
         }
     }
 
-    /// The path within the namespace, which ends in a slash.
+    /// The mount's path within the namespace, with a trailing slash.
     fn path(self, said: &str) -> String {
         format!("{}{}/", self.prefix(), said.trim_matches('/'))
     }
@@ -200,14 +201,14 @@ async fn tune(call: &Call, path: &str, wanted: &Wanted) -> Result<Answer, Refusa
     }
 }
 
-/// All mounts of the namespace, once it is recorded that somebody looks.
+/// Audits the lookup and returns all mounts of the namespace.
 pub(super) async fn look(call: &Call, what: &str) -> Result<Vec<Arc<Mounted>>, OperationError> {
     call.look(what).await?;
     let (mounts, namespace) = (&call.edge.mounts, &call.address.namespace);
     mounts.all(namespace, call.deadline()).await
 }
 
-/// A mount, as it is shown to those who may use it.
+/// A mount as a read returns it.
 pub(super) fn shown(mounted: &Mounted) -> Value {
     let mount = &mounted.mount;
     let kept = |name| mount.kept.get(name).copied().unwrap_or_default();
@@ -231,7 +232,7 @@ pub(super) fn shown(mounted: &Mounted) -> Value {
     shown
 }
 
-/// How it is mounted, with what holds where nothing is said.
+/// A mount's settings as `tune` returns them, with the effective default TTLs.
 fn configuration(mounted: &Mounted) -> Value {
     let (mount, of_all) = (&mounted.mount, MAX_TTL.as_secs());
     let or_of_all = |ttl_s| if ttl_s == 0 { of_all } else { ttl_s };

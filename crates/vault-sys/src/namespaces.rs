@@ -1,4 +1,4 @@
-//! The namespaces that lie in one: made, changed, shown and deleted.
+//! `sys/namespaces`: creates, reads, updates, lists and deletes child namespaces.
 
 use conclave_api::Answer;
 use conclave_cluster::model::Action;
@@ -19,7 +19,6 @@ use conclave_vault::{
 use serde_json::{Map, Value, json};
 use std::collections::BTreeSet;
 
-/// What is said of a namespace.
 const METADATA: &str = "custom_metadata";
 const SEAL: &str = "seal";
 
@@ -102,7 +101,7 @@ async fn write(call: Call, path: Rest, body: Body) -> Result<Answer, Refusal> {
     set(&call, &path, |_| Ok(said.clone())).await
 }
 
-/// Changes only what is said.
+/// Merges the request into the custom metadata.
 async fn patch(call: Call, path: Rest, body: Body) -> Result<Answer, Refusal> {
     let said = said(&body)?;
     let change = |present: Option<&Metadata>| {
@@ -125,7 +124,7 @@ async fn patch(call: Call, path: Rest, body: Body) -> Result<Answer, Refusal> {
     set(&call, &path, change).await
 }
 
-/// What a body says of a namespace.
+/// Parses the request's custom metadata.
 fn said(body: &Body) -> Result<Option<Pairs>, Refusal> {
     let fields = Fields::read(body)?;
     if fields.string(SEAL)?.is_some_and(|seal| !seal.is_empty()) {
@@ -160,14 +159,14 @@ async fn delete(call: Call, path: Rest) -> Result<Answer, Refusal> {
         let said = "requested namespace does not exist".to_owned();
         return Ok(envelope::done(&call.caller, &[said]));
     }
-    // What it stored is destroyed later.
+    // The namespace's data is destroyed in the background.
     Ok(envelope::answer(
         &call.caller,
         &json!({ "status": "in-progress" }),
     ))
 }
 
-/// The namespaces in this one, or all below it, once it is recorded that somebody looks.
+/// Audits the lookup and returns the child namespaces, or all descendants.
 async fn look(call: &Call, what: &str, at_any_depth: bool) -> Result<Vec<Namespace>, OperationError> {
     let deadline = call.deadline();
     call.edge
@@ -182,7 +181,7 @@ async fn look(call: &Call, what: &str, at_any_depth: bool) -> Result<Vec<Namespa
     }
 }
 
-/// A namespace's path from this one, which ends in a slash.
+/// A namespace's path relative to the request's, with a trailing slash.
 fn from(address: &Address, namespace: &Namespace) -> String {
     let here = address.namespace.path.as_str().len();
     format!("{}/", namespace.path.as_str()[here..].trim_start_matches('/'))

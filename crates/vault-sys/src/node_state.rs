@@ -17,7 +17,7 @@ use std::sync::Arc;
 
 pub(super) const INIT: &str = "/sys/init";
 
-/// Whoever asks, of whom nothing is known but the address: a sealed node recognises no token.
+/// A caller who is identified only by IP address, because a sealed node cannot look up tokens.
 pub(super) struct Stranger(pub(super) Caller);
 
 impl FromRequestParts<Arc<Edge>> for Stranger {
@@ -45,17 +45,17 @@ impl FromRequestParts<Arc<Edge>> for Stranger {
     }
 }
 
-/// What is told of a node.
+/// The status of a node.
 pub(super) struct Standing {
-    /// Its cluster has keys.
+    /// The cluster has a keyring.
     pub(super) is_initialised: bool,
-    /// It has no keys.
+    /// The node is sealed.
     pub(super) is_sealed: bool,
-    /// It is no member any more.
+    /// The node was removed from the cluster.
     pub(super) is_removed: bool,
-    /// A majority answers it, so that it serves.
+    /// The node has its keys and is in contact with a quorum.
     pub(super) serves: bool,
-    /// How people open it, if they do.
+    /// The state of the Shamir seal. `None` if a key file unseals the node.
     pub(super) shared: Option<SharedSeal>,
     cluster_id: Option<String>,
 }
@@ -70,13 +70,13 @@ impl Standing {
         let is_formed = raft.cluster_id.is_some();
         let shared = edge.operator.shared_seal();
         let (is_initialised, is_sealed) = match &shared {
-            // One that only waits for its keys has lost nothing.
+            // A node that is only waiting for its keyring does not count as sealed.
             None => (
                 is_formed,
                 without_keys.as_ref().is_some_and(|reason| !reason.is_awaited()),
             ),
             Some(SharedSeal::NotInitialised) => (false, true),
-            // Whatever it waits for, people have to open it then.
+            // Whatever the node is waiting for, operators must unseal it afterwards.
             Some(SharedSeal::Unknown) => (edge.sealer.data_key_made_ms().is_some(), true),
             Some(SharedSeal::Sealed(_)) => (true, true),
             Some(SharedSeal::Open(_)) => (true, false),
@@ -92,7 +92,7 @@ impl Standing {
     }
 }
 
-/// A sealed node does not say to which one it belongs, and only development clusters tell it to anybody.
+/// Adds the cluster's name and ID. Only an unsealed development cluster reveals them without a token.
 pub(super) fn name_cluster(body: &mut Value, edge: &Edge, standing: &Standing) {
     let is_told = edge.cluster.status().borrow().dev && !standing.is_sealed;
     if let Some(id) = standing.cluster_id.as_ref().filter(|_| is_told) {

@@ -1,4 +1,5 @@
-//! Moving a mount to another path. It is done when it is answered; how it went can be asked all the same, for clients do.
+//! `sys/remount`: moves a mount to another path. The move is complete when the response is sent, but clients
+//! poll the status route anyway.
 
 use super::mounts;
 use conclave_api::Answer;

@@ -68,7 +68,7 @@ fn is_within(mounted: &Mounted, login_prefix: &str, folder: &str) -> bool {
     mounted.mount.logins.is_some() && path.starts_with(folder)
 }
 
-/// A token, and all that it hangs on.
+/// The IDs of a token and all its ancestors.
 fn line(edge: &Edge, token: Option<&Lease<Token>>) -> Result<Vec<LeaseId>, Refusal> {
     let (view, mut line) = (edge.cluster.view(), Vec::new());
     let mut next = token.map(|token| token.id);
@@ -88,7 +88,8 @@ struct Deferred {
     own_line: Vec<LeaseId>,
 }
 
-/// Revokes what a scan finds, except deferred leases. Returns the highest one that it found of the caller's line.
+/// Revokes what a scan finds, except deferred leases. Returns the highest of the caller's token and its
+/// ancestors that it found.
 async fn revoke_all<T: Indexed>(
     call: &Call,
     mut scan: PathScan<'_, T>,

@@ -1,5 +1,5 @@
-//! What is answered whatever else a node knows, also while it is sealed or cut off: how it stands, for clients and load
-//! balancers that know Vault, and how it gets its keys. Nobody needs a token for it.
+//! The routes that need no token and that even a sealed or partitioned node serves: health, seal status,
+//! leader, init and unseal.
 
 use super::{
     node_state::{INIT, Standing, name_cluster},
@@ -34,7 +34,7 @@ const LEADER: &str = "/sys/leader";
 const REPLICATION: &str = "/sys/replication/status";
 const UNSEAL: &str = "/sys/unseal";
 
-/// Answers all of it.
+/// The router for these routes. It bypasses mount resolution.
 pub fn router() -> Router<Arc<Edge>> {
     Router::new()
         .route(HEALTH, get(health))
@@ -52,7 +52,7 @@ pub fn router() -> Router<Arc<Edge>> {
         .method_not_allowed_fallback(errors::unsupported_operation)
 }
 
-/// Whether a request asks that, and not what it is for.
+/// Whether a request is for this router. Path help goes to the route table instead.
 pub(crate) fn is_asked(uri: &Uri) -> bool {
     let wants_help = || query::parameter(uri.query(), "help").is_some_and(|help| !help.is_empty());
     matches!(
@@ -61,12 +61,12 @@ pub(crate) fn is_asked(uri: &Uri) -> bool {
     ) && !wants_help()
 }
 
-/// Whether a request only asks whether the node serves, as load balancers do.
+/// Whether a request is a health check.
 pub fn asks_for_health(uri: &Uri) -> bool {
     uri.path() == HEALTH && is_asked(uri)
 }
 
-/// The same paths for the table, which tells what they are for.
+/// The same paths for the route table, which provides their help.
 pub(super) fn routes() -> [(&'static str, At); 6] {
     let terms = Terms {
         ignores_field_case: true,
@@ -108,8 +108,8 @@ pub(super) fn routes() -> [(&'static str, At); 6] {
     ]
 }
 
-/// Every node that serves is an active one, for each of them answers everything. Others are to Vault's users standbys that
-/// cannot reach the active one: no load balancer is to send them anybody.
+/// Every healthy node reports itself as active, because each serves all requests. The others appear as
+/// standbys that cannot reach the active node, so that load balancers avoid them.
 async fn health(State(edge): State<Arc<Edge>>, RawQuery(query): RawQuery) -> Result<Answer, Refusal> {
     let (standing, wanted) = (Standing::of(&edge), Wanted::read(query.as_deref())?);
     let status = if !standing.is_initialised {
@@ -137,7 +137,7 @@ async fn health(State(edge): State<Arc<Edge>>, RawQuery(query): RawQuery) -> Res
     Ok(Answer::json(status, &body))
 }
 
-/// The statuses that a load balancer wants to hear, as its query says.
+/// The status code for each state, which the query can override.
 struct Wanted {
     uninitialised: StatusCode,
     removed: StatusCode,
@@ -146,7 +146,7 @@ struct Wanted {
     active: StatusCode,
 }
 
-/// These two only Vault has.
+/// Vault's own codes for a removed node and a partitioned one.
 const REMOVED: u16 = 530;
 const CUT_OFF: u16 = 474;
 
@@ -160,14 +160,14 @@ impl Wanted {
                 .filter(|status| status.as_u16() >= 200)
                 .ok_or_else(|| Refusal::field(name, "it must be a status from 200 to 999"))
         };
-        // Nodes of these kinds there are none.
+        // These parameters are only validated, because there are no standbys or secondaries.
         for name in ["standbycode", "drsecondarycode", "performancestandbycode"] {
             status(name, 200)?;
         }
         for name in ["standbyok", "perfstandbyok"] {
             query::flag_in(query, name)?;
         }
-        // As OpenBao's client for Go spells it.
+        // OpenBao's Go client misspells the parameter this way.
         let cut_off = status("haunhealhty", CUT_OFF)?.as_u16();
         Ok(Self {
             uninitialised: status("uninitcode", 501)?,
@@ -183,13 +183,13 @@ async fn leader(State(edge): State<Arc<Edge>>) -> Answer {
     let mut body = json!({
         "ha_enabled": true,
         "is_self": edge.cluster.role() == Role::Leader,
-        // Nodes do not know by which addresses clients reach the others.
+        // Nodes do not know each other's client addresses.
         "leader_address": "",
         "leader_cluster_address": "",
         "performance_standby": false,
         "performance_standby_last_remote_wal": 0,
     });
-    // Elsewhere `sys/ha-status` tells it to whoever has a token.
+    // In production this needs a token, at `sys/ha-status`.
     let is_dev = edge.cluster.status().borrow().dev;
     if is_dev {
         let raft = edge.cluster.present_status().raft;
@@ -227,7 +227,7 @@ mod tests {
             [uninitialised, removed, sealed, cut_off, active].map(|status| status.as_u16())
         };
         assert_eq!(statuses(wanted("")), [501, 530, 503, 474, 200]);
-        // What is said of standbys holds for none: each node serves, or is cut off.
+        // The standby parameters never apply: a node is either active or partitioned.
         assert_eq!(
             statuses(wanted("standbyok=true&standbycode=200")),
             [501, 530, 503, 474, 200]

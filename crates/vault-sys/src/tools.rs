@@ -1,4 +1,4 @@
-//! Random bytes, and hashes of a text. Nothing of either is kept or recorded.
+//! `sys/tools`: random bytes and hashes. Neither is stored or audited.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use conclave_api::Answer;
@@ -21,7 +21,6 @@ use zeroize::Zeroizing;
 const RANDOM: &str = "tools/random";
 const HASH: &str = "tools/hash";
 
-/// Its paths.
 pub(super) fn routes() -> Vec<(&'static str, At)> {
     const FORMAT: Field = field(
         "format",
@@ -65,9 +64,9 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
     ]
 }
 
-/// How many bytes, unless somebody says it.
+/// The default number of random bytes.
 const BYTES: i64 = 32;
-/// The most of them at once.
+/// The maximum number of random bytes.
 const BYTES_MAX: usize = 128 * 1024;
 
 async fn random(call: Call, body: Body) -> Result<Answer, Refusal> {
@@ -101,11 +100,11 @@ async fn random(call: Call, body: Body) -> Result<Answer, Refusal> {
     Ok(envelope::answer_with_warnings(&call.caller, &drawn, &warnings))
 }
 
-/// From where random bytes are wanted. All are the operating system's.
+/// The requested entropy source. The bytes always come from the operating system.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Source {
     Platform,
-    /// It gives none.
+    /// The seal provides no entropy, so this gets a warning.
     Seal,
 }
 
@@ -119,7 +118,7 @@ impl Source {
     }
 }
 
-/// From where a path wants bytes, and how many, if it says it.
+/// Parses the source and the optional byte count in a path.
 fn asked(path: &str) -> Result<(Source, Option<i64>), Refusal> {
     let count = |text: &str| {
         let count = text.parse::<i64>().map(Some);
@@ -144,7 +143,7 @@ fn asked(path: &str) -> Result<(Source, Option<i64>), Refusal> {
 }
 
 fn drawn(count: usize) -> Zeroizing<Vec<u8>> {
-    // Grown later it would leave copies.
+    // Reserve the full length, because a reallocation would leave a copy in freed memory.
     let mut bytes = Zeroizing::new(Vec::with_capacity(count));
     while bytes.len() < count {
         let drawn = Zeroizing::new(random_bytes::<256>());
@@ -175,7 +174,7 @@ async fn hash(call: Call, body: Body) -> Result<Answer, Refusal> {
     Ok(envelope::answer(&call.caller, &Sum { sum: &sum }))
 }
 
-/// `None`: nobody knows such an algorithm.
+/// Returns `None` for an unknown algorithm.
 fn sum(algorithm: &str, input: &[u8]) -> Option<Vec<u8>> {
     fn of<D: Digest>(input: &[u8]) -> Option<Vec<u8>> {
         Some(D::digest(input).to_vec())
@@ -193,13 +192,13 @@ fn sum(algorithm: &str, input: &[u8]) -> Option<Vec<u8>> {
     }
 }
 
-/// What a path says behind the tool's own.
+/// The part of the path after the tool's name.
 fn in_path<'c>(call: &'c Call, tool: &str) -> &'c str {
     let said = call.address.rest().strip_prefix(tool).unwrap_or_default();
     said.trim_matches('/')
 }
 
-/// How bytes are written.
+/// The output encoding.
 #[derive(Clone, Copy)]
 enum Format {
     Hexadecimal,

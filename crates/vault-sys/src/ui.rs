@@ -1,4 +1,5 @@
-//! What clients ask before they begin: what is mounted where, and in which version of its API.
+//! `sys/internal/ui`: the preflight requests by which clients discover mounts, KV versions, namespaces and
+//! their own permissions.
 
 use super::mounts::shown;
 use conclave_api::Answer;
@@ -14,8 +15,8 @@ use conclave_vault_policy::Acl;
 use serde_json::{Map, Value, json};
 use std::{collections::BTreeMap, sync::Arc};
 
-/// The mounts in which the holder may do anything. Some clients ask before they have a token: they are shown what is to be
-/// shown to everybody.
+/// Lists the mounts in which the token has any capability. Callers without a token see those with
+/// `listing_visibility=unauth`.
 pub(super) async fn mounts(call: PublicCall) -> Result<Answer, Refusal> {
     let Call {
         edge,
@@ -42,7 +43,7 @@ pub(super) async fn mounts(call: PublicCall) -> Result<Answer, Refusal> {
     Ok(envelope::answer(&caller, &mounts))
 }
 
-/// The mount at a path, or at what lies above it.
+/// Returns the mount that contains a path.
 pub(super) async fn mount_of_path(call: Call, path: Rest) -> Result<Answer, Refusal> {
     let path = path.as_str().trim_matches('/');
     let within = call.address.namespace.path.as_str();
@@ -52,7 +53,7 @@ pub(super) async fn mount_of_path(call: Call, path: Rest) -> Result<Answer, Refu
         .look(within, path, By::Namespaces, call.deadline())
         .await?;
     let mounted = found.and_then(|found| found.mounted);
-    // It is not told whether there is one that the token may not use.
+    // The response does not reveal whether a mount exists that the token may not use.
     let is_reached = |mounted: &Arc<Mounted>| {
         call.bearer.reaches_in(&mounted.namespace.path, &mounted.path)
             && call.caller.grants.reach_into(&mounted.store())
@@ -64,7 +65,7 @@ pub(super) async fn mount_of_path(call: Call, path: Rest) -> Result<Answer, Refu
     Ok(envelope::answer(&call.caller, &shown))
 }
 
-/// The namespaces in which the holder may do anything, by their paths from this one.
+/// Lists the namespaces in which the token has any capability, relative to the request's.
 pub(super) async fn namespaces(call: Call) -> Result<Answer, Refusal> {
     let here = &call.address.namespace;
     let below = call.edge.mounts.namespaces(here, call.deadline()).await?;
@@ -86,7 +87,7 @@ pub(super) async fn namespaces(call: Call) -> Result<Answer, Refusal> {
     Ok(envelope::answer(&call.caller, &json!({ "keys": keys })))
 }
 
-/// What the token's policies come to.
+/// Returns the token's merged policies.
 pub(super) async fn resultant_acl(call: PublicCall) -> Answer {
     let Call { caller, bearer, .. } = call;
     let Some(bearer) = bearer else {

@@ -1,4 +1,4 @@
-//! What a request wants of a mount: of a new one, or changed of one that is there.
+//! Parses a request that enables or tunes a mount, and builds the resulting mount.
 
 use super::mount_config::{
     self, DEFAULT_LEASE_TTL, MAX_LEASE_TTL, REQUEST_HEADERS, RESPONSE_HEADERS, TOKEN_TYPE, TRIM_SLASHES,
@@ -49,7 +49,7 @@ const PLUGIN_NAME: &str = "plugin_name";
 const LOCAL: &str = "local";
 const SEAL_WRAP: &str = "seal_wrap";
 const ENTROPY: &str = "external_entropy_access";
-/// What names the version of a kv store's API.
+/// The option that selects a KV mount's version.
 const VERSION: &str = "version";
 
 /// The fields of a request that enables or tunes a mount.
@@ -97,7 +97,7 @@ impl Wanted {
         })
     }
 
-    /// A new store, or a new way to log in.
+    /// Builds a new secrets engine mount or auth mount.
     pub(super) fn made(&self, backends: Backends, is_login: bool) -> Result<Mount, Refusal> {
         let mut options = self.options();
         let engine = match (is_login, self.kind.as_str()) {
@@ -143,7 +143,7 @@ impl Wanted {
         Ok(mount)
     }
 
-    /// The same mount, but for what is said.
+    /// Returns the mount with the requested changes.
     pub(super) fn tuned(&self, present: &Mounted) -> Result<Mount, Refusal> {
         let mut mount = Mount::clone(&present.mount);
         let path = &present.path;
@@ -207,7 +207,8 @@ impl Wanted {
             .collect()
     }
 
-    /// The first field that says something, but for those that name what is recorded in clear.
+    /// The first field that is set, other than the `audit_non_hmac_*` lists, which can be tuned on every
+    /// mount.
     fn said_beyond_lists(&self) -> Option<&'static str> {
         // Vault's CLI sends empty TTLs with every tune.
         let has_text = |name: &&'static str| {

@@ -1,4 +1,4 @@
-//! How many tokens and entities there are, in the request's namespace and in those below it.
+//! `sys/internal/counters`: counts the tokens and entities of a namespace and its descendants.
 
 use conclave_api::Answer;
 use conclave_service::{leases::Token, mounts::Namespace, operations::OperationError};
@@ -33,7 +33,7 @@ pub(super) async fn entities(call: Call) -> Result<Answer, Refusal> {
     Ok(envelope::answer(&call.caller, &json!({ "counters": counters })))
 }
 
-/// `requests`, `activity` and whatever else others count there.
+/// Rejects Vault's other counters, such as `requests` and `activity`.
 pub(super) async fn nothing_else() -> Answer {
     errors::refuse(
         StatusCode::NOT_FOUND,

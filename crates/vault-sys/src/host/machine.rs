@@ -1,5 +1,5 @@
-//! Processors, memory, disks and the system, as Linux tells them to everybody. What could tell machines apart for good, as
-//! `/etc/machine-id` does, is left out.
+//! `sys/host-info`: the host's CPUs, memory, disks and operating system, as Linux reports them to any user.
+//! Permanent identifiers such as `/etc/machine-id` are left out.
 
 use conclave_api::Answer;
 use conclave_process::telemetry::in_current_span;
@@ -17,14 +17,14 @@ use tokio::task::spawn_blocking;
 
 pub(super) async fn show(call: Call) -> Result<Answer, Refusal> {
     call.look("the machine that a node runs on").await?;
-    // A file system may take its time.
+    // File system calls may block.
     let looked = spawn_blocking(in_current_span(look)).await;
     let (shown, warnings) =
         looked.map_err(|error| OperationError::Damaged(format!("looking at the machine: {error}")))?;
     Ok(envelope::answer_with_warnings(&call.caller, &shown, &warnings))
 }
 
-/// Since when this process runs, as RFC 3339 has it.
+/// The start time of this process, in RFC 3339.
 pub(super) fn running_since() -> Option<String> {
     let stat = Process::myself().and_then(|process| process.stat()).ok()?;
     let booted_s = procfs::boot_time_secs().ok()?;
@@ -32,7 +32,7 @@ pub(super) fn running_since() -> Option<String> {
     Some(times::time(started_s * 1_000))
 }
 
-/// All that can be had, and why the rest cannot.
+/// Collects the sections that can be read, and a warning for each of the others.
 fn look() -> (Map<String, Value>, Vec<String>) {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let mut found = Map::new();
@@ -81,7 +81,7 @@ fn processors() -> Result<Value, ProcError> {
     Ok((0..info.num_cores()).map(processor).collect())
 }
 
-/// In seconds since the machine started.
+/// CPU times in seconds since boot.
 fn processor_times() -> Result<Value, ProcError> {
     let ticks_per_s = procfs::ticks_per_second() as f64;
     let seconds = |ticks: u64| ticks as f64 / ticks_per_s;
@@ -105,7 +105,7 @@ fn processor_times() -> Result<Value, ProcError> {
     Ok(stats.cpu_time.iter().enumerate().map(times).collect())
 }
 
-/// File systems on disks of this machine, each once: another machine's might never answer.
+/// Each local file system once. Network file systems are skipped, because they can hang.
 fn disks() -> Result<Value, ProcError> {
     let (mut seen, mut disks) = (BTreeSet::new(), Vec::new());
     for mount in procfs::mounts()? {

@@ -1,4 +1,5 @@
-//! What a scrape of this node gets, by a token: Prometheus is better served by `metrics.listen`, where it leaves no records.
+//! `sys/metrics`: this node's metrics, for callers with a token. Prometheus should scrape `metrics.listen`
+//! instead, which is not audited.
 
 use conclave_api::Answer;
 use conclave_vault::{
@@ -37,7 +38,7 @@ pub(super) async fn show(headers: HeaderMap, call: Call) -> Result<Answer, Refus
     Ok(Answer::json(StatusCode::OK, &summary(&text)))
 }
 
-/// Scrapers say it so where they have no `format`.
+/// Scrapers that send no `format` select the text format with `Accept`.
 fn accepts_text(headers: &HeaderMap) -> bool {
     let mut accepted = headers
         .get_all(ACCEPT)
@@ -47,7 +48,7 @@ fn accepts_text(headers: &HeaderMap) -> bool {
         .any(|said| said.starts_with("application/openmetrics-text") || said.contains("prometheus/telemetry"))
 }
 
-/// The same in the form that Vault has for it. Counters and samples are those since the node started.
+/// Converts Prometheus text to Vault's JSON format. Counters and samples are totals since the node started.
 fn summary(text: &str) -> Value {
     let mut kinds: BTreeMap<&str, &str> = BTreeMap::new();
     let (mut gauges, mut counters) = (Vec::new(), Vec::new());
@@ -94,7 +95,7 @@ fn summary(text: &str) -> Value {
     })
 }
 
-/// How often something was measured, and what it came to.
+/// The count and sum of a histogram.
 #[derive(Default)]
 struct Sample {
     labels: Map<String, Value>,
@@ -102,7 +103,7 @@ struct Sample {
     sum: f64,
 }
 
-/// A line that is no remark: `name{label="text",…} value`.
+/// Parses a sample line: `name{label="text",…} value`.
 fn measured(line: &str) -> Option<(&str, Map<String, Value>, f64)> {
     let end = line.find(['{', ' '])?;
     let (name, mut rest) = line.split_at(end);
@@ -120,7 +121,7 @@ fn measured(line: &str) -> Option<(&str, Map<String, Value>, f64)> {
     Some((name, labels, rest.trim().parse().ok()?))
 }
 
-/// A text up to its closing quotation mark, and what follows that.
+/// Unescapes a label value up to its closing quotation mark, and returns the rest too.
 fn unquoted(quoted: &str) -> Option<(String, &str)> {
     let (mut text, mut is_escaped) = (String::new(), false);
     for (at, character) in quoted.char_indices() {

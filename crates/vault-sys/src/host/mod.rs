@@ -1,10 +1,10 @@
-//! What machine a node runs on, its metrics, its configuration, since when it runs, and how much there is.
+//! The routes that describe a node: its host, metrics, configuration, version and counters.
 //!
-//! | file       | idea                                     |
-//! |------------|-------------------------------------------|
-//! | `machine`  | processors, memory, disks                |
-//! | `metrics`  | what a scrape gets, also as JSON         |
-//! | `counters` | how many tokens and entities there are   |
+//! | module | purpose |
+//! |---|---|
+//! | `host_info` | CPUs, memory and disks |
+//! | `metrics` | metrics as Prometheus text or JSON |
+//! | `counters` | the number of tokens and entities |
 
 mod counters;
 mod machine;
@@ -22,7 +22,6 @@ use conclave_vault::{
 };
 use serde_json::json;
 
-/// Its paths.
 pub(super) fn routes() -> Vec<(&'static str, At)> {
     let versions = || At::new("Since when this node runs its version.").list(List, list_versions);
     vec![
@@ -85,7 +84,7 @@ async fn show_configuration(call: Call) -> Result<Answer, Refusal> {
     Ok(envelope::answer(&call.caller, &shown))
 }
 
-/// Nobody keeps which versions ran before.
+/// Lists only the running version, because no history is stored.
 async fn list_versions(call: Call) -> Result<Answer, Refusal> {
     call.look("since when a node runs its version").await?;
     let about = json!({

@@ -1,22 +1,22 @@
-//! Draws a password: each that keeps the rules is as likely as any other.
+//! Generates a password, uniformly among all that satisfy the policy.
 //!
-//! To draw characters until they happen to keep the rules comes to the same, but takes for ever where these are strict. So it
-//! is drawn first how many characters come from each group, by how many passwords there are of that kind; then which they are,
-//! and in what order.
+//! Rejection sampling would give the same distribution, but may never finish for strict rules. So this first
+//! draws how many characters come from each group, weighted by the number of such passwords, and then the
+//! characters and their order.
 
 use conclave_types::random::random_bytes;
 use std::collections::BTreeMap;
 use zeroize::Zeroizing;
 
-/// Characters that are in the same sets.
+/// Characters that belong to exactly the same character sets.
 pub(super) struct Group {
-    /// These, by their numbers.
+    /// The indexes of those sets.
     pub(super) sets: Vec<usize>,
     pub(super) characters: Vec<char>,
 }
 
-/// A password of so many characters; `wanted` says of how many at least each set wants to have some. `None`: the sets overlap in
-/// too many ways.
+/// Generates a password. `wanted` has the minimum number of characters from each set. Returns `None` if the
+/// sets overlap in too many ways.
 pub(super) fn password(length: usize, groups: &[Group], wanted: Vec<usize>) -> Option<Zeroizing<String>> {
     let mut passwords = Passwords {
         groups,
@@ -38,24 +38,24 @@ pub(super) fn password(length: usize, groups: &[Group], wanted: Vec<usize>) -> O
     for last in (1..characters.len()).rev() {
         characters.swap(last, below(last + 1));
     }
-    // Four bytes a character: grown later it would leave copies.
+    // Reserve four bytes per character, because a reallocation would leave a copy in freed memory.
     let mut password = Zeroizing::new(String::with_capacity(4 * length));
     password.extend(characters.iter());
     Some(password)
 }
 
-/// What a password lacks of which some characters are there.
+/// What a partly chosen password still needs.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 struct Missing {
-    /// The next group that some come from.
+    /// The index of the next group to draw from.
     group: usize,
     characters: usize,
-    /// How many more each set wants.
+    /// The number of characters that each set still requires.
     of_sets: Vec<usize>,
 }
 
 impl Missing {
-    /// What is missing once so many come from the next group.
+    /// What remains after `taken` characters come from the next group.
     fn after(&self, group: &Group, taken: usize) -> Self {
         let mut of_sets = self.of_sets.clone();
         for set in &group.sets {
@@ -69,17 +69,17 @@ impl Missing {
     }
 }
 
-/// How many passwords there are: up to 256^100, which `f64` holds, precisely enough that nobody sees a difference.
+/// Counts passwords, with memoization. Counts reach 256^100, which `f64` holds with negligible error.
 struct Passwords<'g> {
     groups: &'g [Group],
     counted: BTreeMap<Missing, f64>,
 }
 
 impl Passwords<'_> {
-    /// What is counted at most. Sets that do not overlap need a hundred for each.
+    /// The maximum number of memoized counts. Sets that do not overlap need about 100 each.
     const COUNTED_MAX: usize = 4_000;
 
-    /// In how many ways the rest can be filled in.
+    /// The number of ways to complete a password.
     fn count(&mut self, missing: &Missing) -> Option<f64> {
         let later = self.groups.get(missing.group..).unwrap_or_default();
         let is_lost = |(set, wanted): (usize, &usize)| {
@@ -105,12 +105,12 @@ impl Passwords<'_> {
         Some(count)
     }
 
-    /// The same where so many come from the next group.
+    /// Like [`Self::count`], if `taken` characters come from the next group.
     fn count_taking(&mut self, missing: &Missing, taken: usize) -> Option<f64> {
         let group = &self.groups[missing.group];
         let rest = self.count(&missing.after(group, taken))?;
         let mut ways = rest;
-        // Which of the places they have, and which they are.
+        // Choose their positions, and the character at each.
         for number in 0..taken {
             ways *= (missing.characters - number) as f64 / (number + 1) as f64;
             ways *= group.characters.len() as f64;
@@ -118,7 +118,7 @@ impl Passwords<'_> {
         Some(ways)
     }
 
-    /// Draws how many come from the next group.
+    /// Draws how many characters come from the next group.
     fn draw_taken(&mut self, missing: &Missing) -> Option<usize> {
         let mut drawn = fraction() * self.count(missing)?;
         let mut last_possible = 0;
@@ -136,10 +136,10 @@ impl Passwords<'_> {
     }
 }
 
-/// A random number below this one, each as likely.
+/// A uniformly random number below `bound`.
 fn below(bound: usize) -> usize {
     let bound = bound as u64;
-    // Beyond its last multiple a number would favour the first ones.
+    // Reject values above the last multiple of `bound`, which would cause modulo bias.
     let fair = u64::MAX - u64::MAX % bound;
     loop {
         let drawn = u64::from_be_bytes(random_bytes());
@@ -149,7 +149,7 @@ fn below(bound: usize) -> usize {
     }
 }
 
-/// A random number from 0 to below 1.
+/// A uniformly random number in `[0, 1)`.
 fn fraction() -> f64 {
     const BITS: u32 = f64::MANTISSA_DIGITS;
     let drawn = u64::from_be_bytes(random_bytes()) >> (u64::BITS - BITS);
@@ -167,7 +167,8 @@ mod tests {
         }
     }
 
-    /// Against all that keep the rules, written out: "ab" wants one, "bc" wants one, and "d" is wanted by nobody.
+    /// Compares with an enumeration of all valid passwords: one character of "ab" and one of "bc" are
+    /// required, and "d" is optional.
     #[test]
     fn each_password_is_as_likely() {
         let groups = [
@@ -191,8 +192,8 @@ mod tests {
             let password = password(3, &groups, vec![1, 1]).unwrap();
             *counts.get_mut(&*password).expect("it keeps the rules") += 1;
         }
-        // Chi-squared, whose mean is the number of passwords less one and whose deviation the root of twice that: seven of
-        // these do not happen by chance.
+        // Chi-squared has a mean of the number of passwords minus one, and a variance of twice that. Seven
+        // standard deviations do not happen by chance.
         let squares = counts.values().map(|count| {
             let difference = f64::from(*count) - f64::from(EACH);
             difference * difference / f64::from(EACH)
@@ -210,7 +211,7 @@ mod tests {
         assert_eq!(password.matches('-').count(), 99);
     }
 
-    /// Sixteen sets, of which each two have a character.
+    /// Sixteen sets, of which every pair shares a character.
     #[test]
     fn what_overlaps_in_too_many_ways_is_given_up() {
         let pairs = (0..16).flat_map(|one| (0..one).map(move |other| vec![other, one]));

@@ -1,9 +1,9 @@
-//! `sys/policies/password`: how passwords are made that nobody chooses.
+//! `sys/policies/password`: stores password policies and generates passwords from them.
 //!
-//! | file    | idea                                                |
-//! |---------|------------------------------------------------------|
-//! | `rules` | what a policy's text says of its passwords           |
-//! | `draw`  | a password, each that keeps the rules as likely      |
+//! | module | purpose |
+//! |---|---|
+//! | `rules` | parses a password policy |
+//! | `draw` | generates a uniformly random password that satisfies it |
 
 mod draw;
 mod rules;
@@ -31,7 +31,6 @@ use serde_json::json;
 use std::sync::Arc;
 use zeroize::Zeroizing;
 
-/// Its paths.
 pub(super) fn routes() -> Vec<(&'static str, At)> {
     use Action::{Delete, Info, List, Put};
     let all = || At::new("The names of all password policies.").list(List, list);
@@ -56,14 +55,13 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
     ]
 }
 
-/// What follows a policy's name where a password is wanted.
+/// The path suffix that generates a password.
 const GENERATE: &str = "/generate";
-/// The longest name, in bytes.
 const NAME_BYTES_MAX: usize = 512;
-/// The longest text, in bytes: every node holds it in memory.
+/// The maximum length of a policy. Every node keeps it in memory.
 const TEXT_BYTES_MAX: usize = 64 * 1024;
 
-/// A policy as it is kept. What a later build adds to it has a default.
+/// A stored password policy. Fields added later need a default.
 #[derive(Serialize, Deserialize)]
 struct Kept {
     text: String,
@@ -88,7 +86,7 @@ async fn list(call: Call) -> Result<Answer, Refusal> {
     listing::answer(&call, records.await?.names::<Kept>())
 }
 
-/// Shows a policy, or makes a password by it.
+/// Reads a policy, or generates a password from it.
 async fn read(call: Call, path: Rest) -> Result<Answer, Refusal> {
     let (name, is_to_generate) = match path.as_str().strip_suffix(GENERATE) {
         Some(name) => (name, true),
@@ -142,7 +140,7 @@ async fn delete(call: Call, path: Rest) -> Result<Answer, Refusal> {
     Ok(envelope::done(&call.caller, &[]))
 }
 
-/// The policy that a path names. Where passwords are made there is nothing to change.
+/// The policy name in the path of a write or delete. The `generate` path supports neither.
 fn name_to_change(path: &Rest) -> Result<&str, Refusal> {
     match path.as_str() {
         path if path.ends_with(GENERATE) => Err(Refusal::UnsupportedOperation),

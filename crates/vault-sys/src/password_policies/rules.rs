@@ -1,4 +1,4 @@
-//! What a password policy's text says: how long passwords are, from which sets their characters come, and how many from each.
+//! Parses a password policy: the length, the character sets, and the minimum number of characters from each.
 
 use super::draw::{self, Group};
 use conclave_types::name::is_format_character;
@@ -9,41 +9,40 @@ use std::{
 };
 use zeroize::Zeroizing;
 
-/// A policy that some password satisfies.
+/// A parsed policy that at least one password satisfies.
 pub(super) struct PasswordRules {
     length: usize,
     sets: Vec<CharacterSet>,
-    /// Keys that mean nothing, in their order.
+    /// The unknown keys, in source order.
     unknown: Vec<String>,
 }
 
 /// `rule "charset" { charset = "abc" min-chars = 1 }`
 struct CharacterSet {
     characters: BTreeSet<char>,
-    /// So many of a password's characters are among them at least.
+    /// The minimum number of characters from this set.
     at_least: usize,
 }
 
-/// How long passwords can be.
+/// The allowed password lengths.
 const LENGTHS: RangeInclusive<usize> = 4..=100;
-/// The most different characters.
+/// The maximum number of distinct characters.
 const CHARACTERS_MAX: usize = 256;
-/// The most sets.
 const SETS_MAX: usize = 32;
 
 impl PasswordRules {
-    /// Reads a text, in the language of policies.
+    /// Parses HCL or JSON.
     pub(super) fn read(text: &str) -> Result<Self, PolicyError> {
         policy::read_as(text, read)
     }
 
-    /// A new password. `None`: too many sets overlap to say how many there are.
+    /// Generates a password. Returns `None` if the sets overlap in too many ways.
     pub(super) fn password(&self) -> Option<Zeroizing<String>> {
         let wanted = self.sets.iter().map(|set| set.at_least).collect();
         draw::password(self.length, &self.groups(), wanted)
     }
 
-    /// What whoever wrote it should know.
+    /// A warning about unknown keys, if there are any.
     pub(super) fn warnings(&self) -> Vec<String> {
         match &*self.unknown {
             [] => Vec::new(),
@@ -54,7 +53,7 @@ impl PasswordRules {
         }
     }
 
-    /// All characters, those together that are in the same sets.
+    /// Groups the characters by the sets that contain them.
     fn groups(&self) -> Vec<Group> {
         let mut groups = BTreeMap::<Vec<usize>, Vec<char>>::new();
         for character in self.characters() {
@@ -123,7 +122,7 @@ fn read(fields: Vec<Field>) -> Result<PasswordRules, Fault> {
 }
 
 impl PasswordRules {
-    /// Adds what a rule says, which is named after its kind.
+    /// Adds a `rule` block, whose label is its type.
     fn add(&mut self, rule: Field) -> Result<(), Fault> {
         if !rule.name.eq_ignore_ascii_case("charset") {
             return Err(Fault::at(
@@ -154,7 +153,7 @@ impl PasswordRules {
     }
 }
 
-/// A number of characters. Fewer than none are none.
+/// Parses a number of characters. A negative one counts as 0.
 fn whole(node: Node) -> Result<usize, Fault> {
     let expected = || Fault::at(node.at, "expected a whole number");
     match node.value {
@@ -181,7 +180,7 @@ fn printable(node: Node) -> Result<BTreeSet<char>, Fault> {
     }
 }
 
-/// A key as warnings repeat it.
+/// Quotes and truncates a key for a warning.
 fn said(name: &str) -> String {
     let name: String = name.chars().take(40).collect();
     format!("{name:?}")
@@ -195,7 +194,7 @@ mod tests {
         length = 20
         rule "charset" { charset = "abcdefghij" min-chars = 1 }
         rule "charset" { charset = "0123456789" min-chars = 2 }"#;
-    /// As OpenBao writes its own, and as people do.
+    /// The form that OpenBao writes, and the hand-written form.
     const JSON: [&str; 2] = [
         r#"{"length":20,"rule":[{"charset":[{"charset":"abcdefghij","min-chars":1}]},{"charset":[{"charset":"0123456789","min-chars":2}]}]}"#,
         r#"{"length":20,"rule":{"charset":[{"charset":"abcdefghij","min-chars":1},{"charset":"0123456789","min-chars":2}]}}"#,

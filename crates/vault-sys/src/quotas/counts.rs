@@ -1,4 +1,4 @@
-//! How many requests there were of each source, at this node.
+//! This node's request counters for rate limit quotas, per quota and client address.
 
 use super::quota::Quota;
 use conclave_identity::source_of;
@@ -26,16 +26,16 @@ impl Default for Counts {
 struct Counted {
     interval_ends: Instant,
     left: u64,
-    /// Until when everything is refused.
+    /// All requests are rejected until this time.
     blocked_until: Option<Instant>,
 }
 
-/// What became of a request.
+/// The result of counting a request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Taken {
-    /// `Some`: it is refused, until then.
+    /// If the request is rejected, the time until the client may retry.
     pub(super) refused_for: Option<Duration>,
-    /// How many are served in an interval, and how many are left of this one. `None`: nothing is counted now.
+    /// The limit per interval and the remaining requests. `None` while the client is blocked.
     of: Option<(u64, u64)>,
     interval_left: Duration,
 }
@@ -44,7 +44,7 @@ impl Counts {
     /// About 16 MiB. Beyond that, the source that has been silent longest is forgotten.
     const COUNTERS_MAX: usize = 111_000;
 
-    /// Counts a request from there.
+    /// Counts a request from this address.
     pub(super) fn take(&self, quota: &Quota, from: IpAddr) -> Taken {
         self.take_at(quota, from, Instant::now())
     }
@@ -86,7 +86,7 @@ impl Counts {
 }
 
 impl Taken {
-    /// Tells it in headers.
+    /// Adds the `X-Ratelimit-` headers.
     pub(super) fn tell(&self, headers: &mut HeaderMap) {
         let Some((limit, remaining)) = self.of else { return };
         let reset_s = self.interval_left.as_millis().div_ceil(1000);
@@ -130,7 +130,7 @@ mod tests {
         assert_eq!(take(&quota, 0).refused_for, Some(Duration::from_secs(60)));
         assert_eq!(take(&quota, 50).refused_for, Some(Duration::from_secs(10)));
         assert_eq!(take(&quota, 60).refused_for, None);
-        // Once the quota is written anew it counts from the beginning.
+        // Rewriting a quota resets its counters.
         assert!(take(&quota, 60).refused_for.is_some());
         quota.id += 1;
         assert_eq!(take(&quota, 60).refused_for, None);

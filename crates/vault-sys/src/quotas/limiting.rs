@@ -1,5 +1,7 @@
-//! Around the table of routes: counts each request by its quota, before anybody looks who sends it, and refuses what is too
-//! much. As which role somebody wants to log in stands in the body: that is read, and counted, once the request was admitted.
+//! The middleware that enforces rate limit quotas.
+//!
+//! It counts each request before authentication. A login under a role-based quota is counted later, once it
+//! was admitted, because the role is in its body.
 
 use super::{
     counts::{Counts, Taken},
@@ -31,7 +33,7 @@ use hyper::{
 };
 use std::sync::{Arc, OnceLock};
 
-/// The same router, whose requests are counted.
+/// Wraps the route table in the middleware.
 pub(crate) fn limited(router: Router, edge: Arc<Edge>) -> Router {
     let limits = Arc::new(Limits {
         edge,
@@ -45,7 +47,7 @@ struct Limits {
     counts: Counts,
 }
 
-/// Rides in the extensions of a login that a role's quota may be for.
+/// The deferred quota check for a login, stored in the request's extensions.
 struct ToBeCounted {
     limits: Arc<Limits>,
     table: Arc<Table>,
@@ -62,7 +64,7 @@ async fn limit(State(limits): State<Arc<Limits>>, mut request: Request, next: Ne
             return next.run(request).await;
         }
         Ok(table) => table,
-        // A node that does not know its quotas cannot tell who is over them.
+        // Fail closed: without its quotas, a node cannot tell who exceeds them.
         Err(error) => return Refusal::from(error).into_response(),
     };
     let way = Way::of(request.extensions()).clone();
@@ -113,7 +115,7 @@ async fn requested_role(edge: &Edge, way: &Way, body: &Body) -> Result<Option<St
     login_role(edge, &address, &fields).await
 }
 
-/// An answer that says how much is left, where that is wanted.
+/// Adds the rate limit headers, if they are enabled.
 fn told(mut response: Response, table: &Table, taken: &OnceLock<Taken>) -> Response {
     if let Some(taken) = taken.get().filter(|_| table.settings.tells_limits) {
         taken.tell(response.headers_mut());
@@ -144,7 +146,8 @@ impl Limits {
         }
     }
 
-    /// Records a refusal, alone or with others from the same address. Answers it, or why it could not be recorded.
+    /// Audits a rejected request, possibly aggregated with others from the same address. Returns `refusal`,
+    /// or the error that prevented the audit entry.
     async fn record(&self, parts: &Parts, refusal: Refusal) -> Refusal {
         let mut caller = match admission::admit_anybody(&self.edge, parts, Dialect::Vault, Action::Info) {
             Ok(caller) => caller,

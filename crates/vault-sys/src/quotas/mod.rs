@@ -1,15 +1,15 @@
-//! `sys/quotas`: how many requests of one source are served in a time, by namespace, mount, path or role.
+//! `sys/quotas`: rate limit quotas per client address, for a namespace, mount, path or role.
 //!
-//! They are the cluster's, and each node counts by itself. They hold beside the limits of the nodes' configuration: what one of
-//! the two refuses is refused.
+//! Quotas are stored in the cluster, but each node counts independently. They apply in addition to the limits
+//! in a node's configuration.
 //!
-//! | file       | idea                                                 |
-//! |------------|-------------------------------------------------------|
-//! | `quota`    | what a quota is, and for what                         |
-//! | `settings` | what holds for all of them                            |
-//! | `table`    | which of them a request is counted by                 |
-//! | `counts`   | how many there were                                   |
-//! | `limiting` | around the table of routes: counts, and refuses       |
+//! | module | purpose |
+//! |---|---|
+//! | `quota` | a stored quota and its scope |
+//! | `settings` | the settings for all quotas |
+//! | `table` | selects the quota for a request |
+//! | `counts` | the request counters |
+//! | `limiting` | the middleware that enforces quotas |
 
 mod counts;
 mod limiting;
@@ -60,7 +60,6 @@ fn request_fields() -> Vec<Field> {
     fields
 }
 
-/// Its paths.
 pub(super) fn routes() -> Vec<(&'static str, At)> {
     use Action::{Delete, Info, List, Put};
     let all = || {
@@ -82,7 +81,7 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
     ]
 }
 
-/// Those whose namespace and mount are there. Others come back with these.
+/// Lists the quotas whose namespace and mount exist. The others reappear if those are restored.
 async fn list(call: Call) -> Result<Answer, Refusal> {
     call.look("the names of vault quotas").await?;
     let registry = call.edge.operations.registry();
@@ -145,7 +144,7 @@ async fn delete(call: Call, name: Rest) -> Result<Answer, Refusal> {
     Ok(envelope::done(&call.caller, &[]))
 }
 
-/// As audit records call it.
+/// Describes a quota for the audit log.
 fn told(name: &str) -> String {
     format!("{} {name}", Quota::KIND)
 }
@@ -161,7 +160,7 @@ async fn present(call: &Call, name: &str) -> Result<Option<Arc<Quota>>, Operatio
     Ok(records.get(name)?)
 }
 
-/// For what a quota is to be.
+/// Resolves the request's `path` and `role` to a scope.
 async fn scope(call: &Call, fields: &Fields) -> Result<Scope, Refusal> {
     let said = fields.string(PATH)?.unwrap_or_default();
     let said = said.strip_prefix('/').unwrap_or(&said);
@@ -211,7 +210,7 @@ async fn scope(call: &Call, fields: &Fields) -> Result<Scope, Refusal> {
     })
 }
 
-/// Where that lies now. `None`: its namespace or its mount is gone.
+/// The current path of a scope. `None` if its namespace or mount was deleted.
 async fn path(call: &Call, scope: &Scope) -> Result<Option<String>, OperationError> {
     let (mounts, deadline) = (&call.edge.mounts, call.deadline());
     let Some(namespace) = mounts.namespace_by_id(&scope.namespace, deadline).await? else {

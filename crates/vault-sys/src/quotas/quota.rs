@@ -1,4 +1,4 @@
-//! What a quota is, and for what.
+//! The stored form of a rate limit quota and its scope.
 
 use conclave_catalog::registry::Record;
 use conclave_types::{plaintext, random::random_bytes};
@@ -14,35 +14,35 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use zeroize::Zeroizing;
 
-/// So many requests of one source in an interval. What a later build adds has a default.
+/// A limit on the requests of one client address per interval. Fields added later need a default.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub(super) struct Quota {
-    /// Random, and another one with each write: counting begins anew then.
+    /// Chosen at random by each write, which resets the counters.
     pub(super) id: u64,
     pub(super) scope: Scope,
-    /// As it was said.
+    /// The rate as it was written, before rounding.
     rate: f64,
     pub(super) interval_s: u64,
-    /// For how long all is refused to whoever asked more often; 0: no longer than to the end of the interval.
+    /// How long a client that exceeded the rate is blocked. 0 means until the interval ends.
     pub(super) block_s: u64,
-    /// Whether it holds in namespaces below that have none.
+    /// Whether it applies to descendant namespaces without a quota.
     pub(super) is_inheritable: bool,
 }
 
-/// Which requests are counted. Its mount may move, and takes it along.
+/// The requests that a quota counts. It refers to a mount by accessor, so it follows a remount.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(super) struct Scope {
-    /// The id of their namespace.
+    /// The namespace's ID.
     pub(super) namespace: String,
-    /// The accessor of their mount; `None`: the whole namespace.
+    /// The mount's accessor. `None` for the whole namespace.
     pub(super) mount: Option<String>,
-    /// Their path there; empty: all. A `*` at its end stands for any end.
+    /// The path within the mount. Empty means all, and a final `*` makes it a prefix.
     pub(super) path: String,
-    /// As which role they want to log in; empty: as any.
+    /// The role of the logins that are counted. Empty means any.
     pub(super) role: String,
 }
 
-/// The longest time that can be said: longer than a node counts.
+/// The maximum of `interval` and `block_interval`.
 const LONGEST_S: u64 = 366 * 24 * 60 * 60;
 
 impl Record for Quota {
@@ -140,11 +140,11 @@ impl Quota {
 
     /// How many requests are served in an interval.
     pub(super) fn requests(&self) -> u64 {
-        // Beyond what it holds a number is the greatest.
+        // The cast saturates.
         (self.rate.round() as u64).max(1)
     }
 
-    /// The rate as JSON has it: whole numbers without a fraction, as Go writes them.
+    /// The rate in JSON. Whole numbers have no fraction, as in Go.
     fn rate(&self) -> Value {
         let whole = self.rate as u64;
         if whole as f64 == self.rate {

@@ -1,4 +1,4 @@
-//! `sys/quotas/config`: what holds for all quotas.
+//! `sys/quotas/config`: the settings for all quotas.
 
 use conclave_api::Answer;
 use conclave_catalog::registry::{DamagedRecord, Record, Records};
@@ -21,14 +21,14 @@ use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use zeroize::Zeroizing;
 
-/// What was said last, all at once. What a later build adds has a default.
+/// The stored settings, which each write replaces. Fields added later need a default.
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct Settings {
-    /// Whether the audit has what a quota refuses.
+    /// Whether rejected requests are audited.
     pub(super) records_refusals: bool,
-    /// Whether answers say how much is left.
+    /// Whether responses have rate limit headers.
     pub(super) tells_limits: bool,
-    /// Paths that no quota counts, by how they begin. Those that begin with `!` it counts all the same.
+    /// Path prefixes that no quota counts. A prefix that starts with `!` is counted even so.
     pub(super) exempt_paths: Vec<String>,
     /// Like `exempt_paths`, but matched only against the full path, which starts with the namespace.
     #[serde(default)]
@@ -36,7 +36,7 @@ pub(super) struct Settings {
 }
 
 impl Default for Settings {
-    /// Until somebody says something: who opens or looks after the cluster is not held up.
+    /// By default, the paths for unsealing, health checks and root token generation are exempt.
     fn default() -> Self {
         let paths = [
             "sys/generate-recovery-token/attempt",
@@ -69,10 +69,10 @@ impl Record for Settings {
 }
 
 impl Settings {
-    /// There is one record.
+    /// The name of the only record of this kind.
     const NAME: &'static str = "all";
 
-    /// Those among the records of the root.
+    /// Reads the settings from the root namespace's records.
     pub(super) fn of(records: &Records) -> Result<Arc<Self>, DamagedRecord> {
         Ok(records.get::<Self>(Self::NAME)?.unwrap_or_default())
     }
@@ -109,7 +109,7 @@ const SETTINGS: Table<Settings> = Table::new(&[
     ),
 ]);
 
-/// The most paths, and the most bytes of all.
+/// The maximum number of exempt paths, and their maximum total size.
 const PATHS_MAX: usize = 1_024;
 const PATH_BYTES_MAX: usize = 64 * 1024;
 

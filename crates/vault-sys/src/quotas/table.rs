@@ -1,4 +1,4 @@
-//! By which quota a request is counted: the one that says most of it. No other counts beside that.
+//! Selects the quota for a request. Only the most specific one applies.
 
 use super::{quota::Quota, settings::Settings};
 use conclave_catalog::registry::{DamagedRecord, Record, Records};
@@ -8,14 +8,14 @@ use std::{
     sync::Arc,
 };
 
-/// All quotas, as they were at one index.
+/// All quotas as of one log index.
 pub(super) struct Table {
     pub(super) settings: Arc<Settings>,
     exempt: Exemptions,
     absolute_exempt: Exemptions,
-    /// By the ids of their namespaces.
+    /// By namespace ID.
     of_namespaces: HashMap<String, Arc<Quota>>,
-    /// By the accessors of their mounts.
+    /// By mount accessor.
     of_mounts: HashMap<String, OfMount>,
 }
 
@@ -46,14 +46,14 @@ impl Exemptions {
 struct OfMount {
     whole: Option<Arc<Quota>>,
     paths: BTreeMap<String, Arc<Quota>>,
-    /// By how paths begin.
+    /// By path prefix.
     beginnings: BTreeMap<String, Arc<Quota>>,
-    /// In which capitals make no difference.
+    /// By lowercase role name.
     roles: BTreeMap<String, Arc<Quota>>,
 }
 
 impl Table {
-    /// What the records of the root say.
+    /// Builds the table from the root namespace's records, or returns the cached one.
     pub(super) fn of(records: &Records) -> Result<Arc<Self>, DamagedRecord> {
         records.index_of(&[Quota::KIND, Settings::KIND], || Self::read(records))
     }
@@ -93,12 +93,11 @@ impl Table {
         }
     }
 
-    /// Whether there are none.
     pub(super) fn is_empty(&self) -> bool {
         self.of_namespaces.is_empty() && self.of_mounts.is_empty()
     }
 
-    /// Whether no quota counts what goes there: by the path in its namespace, or by the whole one.
+    /// Whether a path is exempt, by its form within the namespace or by its full form.
     pub(super) fn exempts(&self, way: &Way) -> bool {
         let absolute = way.namespace.path_of(&way.path);
         self.exempt.contain(&way.path)
@@ -106,12 +105,12 @@ impl Table {
             || self.absolute_exempt.contain(&absolute)
     }
 
-    /// Whether it matters as which role somebody wants to log in there.
+    /// Whether this is a login at a mount that has role-based quotas.
     pub(super) fn asks_role(&self, way: &Way) -> bool {
         way.rest() == Some("login") && self.of_mount(way).is_some_and(|quotas| !quotas.roles.is_empty())
     }
 
-    /// The quota by which a request is counted that goes there, and wants to log in as this role.
+    /// The most specific quota for a path and, for a login, a role.
     pub(super) fn quota(&self, way: &Way, role: Option<&str>) -> Option<&Arc<Quota>> {
         let of_mount = self.of_mount(way).and_then(|quotas| {
             let path = way.rest().unwrap_or_default().trim_end_matches('/');

@@ -1,10 +1,11 @@
-//! A backup in the form that Vault's clients take and check: an archive by tar and gzip, with the state, what it is of, and the
-//! sums of both. They believe that they have all of it once they have seen the last file, `SHA256SUMS.sealed`.
+//! Wraps a backup in the snapshot format that Vault's clients verify: a gzipped tar archive with the state,
+//! its metadata and their checksums. Clients consider it complete once they have seen the last file,
+//! `SHA256SUMS.sealed`.
 //!
-//! The length of a file in an archive stands before it, and that of a backup is known at its end. So each part of it is a file
-//! of its own, and all bear one name: clients read them as one. In the state they expect entries, as Protocol Buffers frame
-//! them: each part is the value of one. `conclave restore` puts them together again. What a backup holds is ciphertext, which
-//! nothing makes shorter, so it is stored as it is.
+//! A tar header needs the file's length, but a backup's length is known only at its end. So each part is a
+//! separate file with the same name, and clients read them as one. They expect the state to be
+//! length-delimited Protocol Buffers entries, so each part is the value of one entry. `conclave restore`
+//! joins the parts again. A backup is ciphertext, which does not compress, so gzip only stores it.
 
 use bytes::Bytes;
 use conclave_cluster::backup;
@@ -16,11 +17,11 @@ use std::{
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
-/// The parts of an archive, made of those of a backup.
+/// An iterator that converts the parts of a backup to the parts of an archive.
 pub(super) struct Archive<I> {
-    /// `None`: it has ended, or broke off.
+    /// `None` after the end or an error.
     parts: Option<I>,
-    /// The last entry that is in the backup, once its beginning is known.
+    /// The backup's last log position, once its header was read.
     position: Option<LogPosition>,
     state: Sha256,
     state_bytes: usize,
@@ -90,7 +91,7 @@ impl<I: Iterator<Item = io::Result<Bytes>>> Iterator for Archive<I> {
                 Ok(self.end())
             }
             Some(Err(error)) => {
-                // What follows would look like an end.
+                // Stop here, because the trailer would make the archive look complete.
                 self.parts = None;
                 Err(error)
             }
@@ -98,7 +99,8 @@ impl<I: Iterator<Item = io::Result<Bytes>>> Iterator for Archive<I> {
     }
 }
 
-/// An entry of the state that has this value and no key: how long the message is, which field it has, and how long that is.
+/// Encodes a state entry with this value and no key: the message length, the field tag, the value's length
+/// and the value.
 fn entry(value: &[u8]) -> Vec<u8> {
     const VALUE: u8 = (2 << 3) | 2;
     let mut field = vec![VALUE];
@@ -110,7 +112,7 @@ fn entry(value: &[u8]) -> Vec<u8> {
     entry
 }
 
-/// Seven bits a byte, the lowest first; the highest bit says that there are more.
+/// Writes a Protocol Buffers varint.
 fn write_length(mut length: usize, to: &mut Vec<u8>) {
     while length >= 0x80 {
         to.push(length as u8 | 0x80);
@@ -119,21 +121,21 @@ fn write_length(mut length: usize, to: &mut Vec<u8>) {
     to.push(length as u8);
 }
 
-/// What tar counts in.
+/// The block size of tar.
 const BLOCK_BYTES: usize = 512;
 
-/// A file within an archive of the format that POSIX calls ustar: its header, its content, and zeros up to a whole block.
+/// Encodes a file in the ustar format: its header, its content and padding to a whole block.
 fn file(name: &str, content: &[u8], modified_s: u64) -> Vec<u8> {
     let mut header = [0; BLOCK_BYTES];
     let mut set = |at: usize, field: &str| header[at..at + field.len()].copy_from_slice(field.as_bytes());
     set(0, name);
-    // Its owner's, who may read and write it.
+    // The mode, then the user and group IDs.
     set(100, "0000600\0");
     set(108, "0000000\0");
     set(116, "0000000\0");
     set(124, &format!("{:011o}\0", content.len()));
     set(136, &format!("{modified_s:011o}\0"));
-    // The sum is that of a header with spaces in its place.
+    // The checksum is computed with spaces in its own field.
     set(148, "        ");
     set(156, "0");
     set(257, "ustar\x0000");
@@ -144,7 +146,7 @@ fn file(name: &str, content: &[u8], modified_s: u64) -> Vec<u8> {
     file
 }
 
-/// Bytes that gzip unpacks to these. What it is given one after the other it puts together.
+/// Encodes bytes as an uncompressed gzip member. gzip concatenates consecutive members.
 fn zipped(bytes: &[u8]) -> Vec<u8> {
     const HEADER: [u8; 10] = [0x1f, 0x8b, 8, 0, 0, 0, 0, 0, 0, 0xff];
     let mut zipped = Vec::with_capacity(bytes.len() + bytes.len() / 4_096 + 64);
@@ -158,7 +160,7 @@ fn zipped(bytes: &[u8]) -> Vec<u8> {
         zipped.extend(block);
     }
     zipped.extend(crc32fast::hash(bytes).to_le_bytes());
-    // By the format, its lowest 32 bits.
+    // The format stores the length modulo 2^32.
     zipped.extend((bytes.len() as u32).to_le_bytes());
     zipped
 }
@@ -173,7 +175,7 @@ mod tests {
         packed.flat_map(|part| part.to_vec()).collect()
     }
 
-    /// The part's length is that of no whole block, and more than gzip stores at once.
+    /// The length is not a multiple of the tar block size, and exceeds one stored gzip block.
     fn part(byte: u8) -> io::Result<Bytes> {
         Ok(vec![byte; 200_001].into())
     }

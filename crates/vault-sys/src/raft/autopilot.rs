@@ -1,4 +1,4 @@
-//! How the members stand. The leader knows it, and every node asks the leader.
+//! `sys/storage/raft/autopilot`: the health of the members. Every node gets it from the leader.
 
 use super::members::name;
 use conclave_api::Answer;
@@ -15,9 +15,9 @@ use conclave_vault::{
 use serde_json::{Map, Value, json};
 use std::{collections::BTreeSet, time::Duration};
 
-/// A member that was not heard for longer is told to be unwell.
+/// A member is unhealthy if the leader has not heard from it for longer than this.
 const LAST_CONTACT: Duration = Duration::from_secs(10);
-/// And so is one that is more entries behind.
+/// A member is unhealthy if it is more entries behind than this.
 const TRAILING_ENTRIES: u64 = 1_000;
 
 pub(super) async fn state(call: Call) -> Result<Answer, Refusal> {
@@ -48,7 +48,7 @@ fn shown(StandingMembers { raft, standing }: &StandingMembers) -> Value {
     let furthest = furthest.unwrap_or(0);
     let health = |id: &RaftId| Health::of(standing.get(id), furthest);
     let healthy = |id: &&RaftId| health(id).is_healthy();
-    // While the membership changes, both sets of voters have to go on.
+    // During a membership change, both voter sets need a quorum.
     let tolerated = raft.voter_sets.iter().map(|voters: &BTreeSet<RaftId>| {
         let needed = voters.len() / 2 + 1;
         voters.iter().filter(healthy).count().saturating_sub(needed)
@@ -87,7 +87,7 @@ fn shown(StandingMembers { raft, standing }: &StandingMembers) -> Value {
     })
 }
 
-/// How a member is.
+/// The health of one member.
 struct Health {
     last_contact: Option<Duration>,
     last_index: u64,
@@ -97,7 +97,7 @@ struct Health {
 }
 
 impl Health {
-    /// By what the leader knows, whose log ends with the entry `furthest`.
+    /// Evaluates the leader's view of a member. `furthest` is the leader's last log index.
     fn of(standing: Option<&MemberStanding>, furthest: u64) -> Self {
         let last_contact = standing.and_then(|one| one.last_acknowledged_ms);
         let last_contact = last_contact.map(Duration::from_millis);
@@ -155,7 +155,7 @@ mod tests {
         };
         for (third, fourth, healthy, tolerance) in [
             ((5_000, 20), (5_000, 20), true, 1),
-            // Behind, silent, or no voter.
+            // Lagging, unreachable, or a learner.
             ((3_999, 20), (5_000, 20), false, 0),
             ((5_000, 10_001), (5_000, 20), false, 0),
             ((5_000, 20), (0, 20), false, 1),

@@ -1,5 +1,5 @@
-//! The members, by the names that people know. Where two bear one name, for an empty directory is to follow a lost one, they
-//! are told apart by their ids.
+//! Lists, removes and promotes Raft members by node name. While a wiped node replaces its old member, both
+//! have the same name and are identified by Raft ID.
 
 use conclave_api::Answer;
 use conclave_raft::{identity::RaftId, node::Member};
@@ -15,13 +15,13 @@ use serde_json::{Value, json};
 use std::{collections::BTreeMap, time::Duration};
 use zeroize::Zeroizing;
 
-/// Where nodes of Vault ask to be let in.
+/// The path at which Vault nodes join a cluster.
 pub(crate) const JOIN: &str = "/sys/storage/raft/join";
 
-/// How long a change is waited for: a little less than Vault's clients wait.
+/// The timeout for a membership change, slightly below that of Vault's clients.
 const CHANGE_TIME: Duration = Duration::from_secs(50);
 
-/// What a member is called.
+/// A member's name, or its Raft ID if the name is ambiguous.
 pub(super) fn name(members: &BTreeMap<RaftId, Member>, id: RaftId) -> String {
     let of = |member: &Member| member.record.name.clone();
     let name = members.get(&id).map(of).unwrap_or_default();
@@ -76,7 +76,7 @@ fn meant(body: &Body) -> Result<Zeroizing<String>, Refusal> {
     said.ok_or_else(|| invalid("no server id provided"))
 }
 
-/// Whoever wants to join has no token yet.
+/// Explains how to add a node. It needs no token, because a joining node has none.
 pub(crate) async fn join() -> Refusal {
     invalid(
         "nodes do not join by this call: start the node with an empty data directory and a configuration that lists the \

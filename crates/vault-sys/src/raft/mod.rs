@@ -1,11 +1,11 @@
-//! The members of the cluster, how they stand, and its snapshots, by the paths that Vault has for them.
+//! `sys/storage/raft`: the cluster's members, their health, and snapshots.
 //!
-//! | file        | idea                                              |
-//! |-------------|----------------------------------------------------|
-//! | `members`   | which there are, and changing them                |
-//! | `autopilot` | how they stand                                    |
-//! | `snapshot`  | the whole state, as Vault's clients fetch it      |
-//! | `archive`   | the form in which they take it                    |
+//! | module | purpose |
+//! |---|---|
+//! | `members` | lists and changes the membership |
+//! | `autopilot` | the members' health |
+//! | `snapshot` | the routes that save and restore a snapshot |
+//! | `archive` | Vault's snapshot format |
 
 mod archive;
 mod autopilot;
@@ -17,7 +17,6 @@ pub(super) use members::{JOIN, join};
 use conclave_cluster::model::Action::Operate;
 use conclave_vault::routes::{At, Field, Kind, Terms, field};
 
-/// Its paths.
 pub(super) fn routes() -> Vec<(&'static str, At)> {
     const MEMBER: [Field; 1] = [field("server_id", Kind::Text, "Which one: its name, or its id.")];
     vec![

@@ -1,4 +1,5 @@
-//! A backup as Vault's clients fetch one. Restoring it founds a cluster, which a node that serves cannot do.
+//! `sys/storage/raft/snapshot`: downloads a backup. A restore is rejected, because it bootstraps a new
+//! cluster, which a running node cannot do.
 
 use super::archive::Archive;
 use conclave_api::Answer;

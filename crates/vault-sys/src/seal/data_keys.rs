@@ -1,4 +1,4 @@
-//! The keys that secrets are sealed with: which one is in use, and the next.
+//! `sys/key-status` and `sys/rotate`: reports and rotates the data key that encrypts secrets.
 
 use conclave_api::Answer;
 use conclave_cluster::model::Action;
@@ -82,7 +82,7 @@ async fn config(call: Call) -> Answer {
     envelope::answer(&call.caller, &told)
 }
 
-/// Takes what is so anyway.
+/// Accepts only the default settings, because automatic rotation is not supported.
 async fn configure(body: Body) -> Result<Answer, Refusal> {
     let fields = Fields::read(&body)?;
     let asked = [

@@ -1,6 +1,7 @@
-//! Who takes part in what shares are gathered for. Whoever has a right share needs no token to enter it, nor to see how far
-//! it is. What is begun and ended is so for all others too: that wants a token whose policies allow it, for else strangers
-//! could keep operators from it.
+//! Access to the rekey and root token routes.
+//!
+//! Submitting an unseal key or reading the progress needs no token. Starting or cancelling an attempt affects
+//! all key holders, so it needs a token that allows it. Otherwise anyone could block the operators.
 
 use axum::extract::FromRequestParts;
 use conclave_api::Edge;
@@ -14,9 +15,9 @@ use conclave_vault_policy::Operation;
 use hyper::http::request::Parts;
 use std::sync::Arc;
 
-/// The terms of a path at which something is begun and given up. Anybody sees how far it is.
+/// The options for a route that starts and cancels an attempt. Anyone can read the progress.
 pub(super) const BEGUN: Terms = for_share_holders(&[Operation::Read, Operation::Help]);
-/// Those of one that takes shares.
+/// The options for a route that accepts unseal keys.
 pub(super) const TAKES_SHARES: Terms =
     for_share_holders(&[Operation::Read, Operation::Update, Operation::Help]);
 
@@ -28,7 +29,7 @@ const fn for_share_holders(theirs: &'static [Operation]) -> Terms {
     }
 }
 
-/// Whoever asks.
+/// Extracts the caller of such a route, who may have no token.
 pub(super) struct ShareHolder {
     pub(super) edge: Arc<Edge>,
     pub(super) caller: Caller,

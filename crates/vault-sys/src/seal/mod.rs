@@ -1,16 +1,16 @@
-//! The seal: opening and closing a node by shares of its key, and changing these and the keys behind them.
+//! The seal routes: init, seal, unseal, rekey, root token generation and key rotation.
 //!
-//! | file         | idea                                                             |
-//! |--------------|-------------------------------------------------------------------|
-//! | `opening`    | a cluster's first keys; opening and closing a node               |
-//! | `rekey`      | another seal key, dealt anew                                     |
-//! | `root_token` | a root token for people who have enough shares                   |
-//! | `data_keys`  | the keys that secrets are sealed with                            |
-//! | `holder`     | who takes part: whoever has a share needs no token               |
-//! | `share`      | shares as requests and answers have them                         |
-//! | `pgp`        | for whom they are encrypted                                      |
+//! | module | purpose |
+//! |---|---|
+//! | `unseal` | initializes a cluster, and unseals and seals a node |
+//! | `rekey` | replaces the seal key and its shares |
+//! | `root_token` | generates a root token from a threshold of unseal keys |
+//! | `data_keys` | the data key's status and rotation |
+//! | `share_holder` | access without a token for holders of unseal keys |
+//! | `share` | unseal keys in requests and responses |
+//! | `pgp` | the PGP keys that shares and root tokens are encrypted for |
 //!
-//! `standing`, beside this folder, answers what a sealed node is asked too.
+//! The crate's `status` module routes the requests that a sealed node must serve.
 
 mod data_keys;
 mod holder;
@@ -24,7 +24,6 @@ pub(super) use opening::{INIT_FIELDS, UNSEAL_FIELDS, init_status, initialise, st
 
 use conclave_vault::routes::At;
 
-/// Its paths.
 pub(super) fn routes() -> Vec<(&'static str, At)> {
     let mut paths = opening::routes();
     paths.extend(rekey::routes());

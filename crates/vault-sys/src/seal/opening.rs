@@ -1,4 +1,5 @@
-//! A cluster's first keys, and opening and closing a node.
+//! `sys/init`, `sys/unseal`, `sys/seal` and `sys/seal-status`: creates a cluster's first keys, and unseals
+//! and seals a node.
 
 use super::{
     super::node_state::{Standing, Stranger, name_cluster},
@@ -23,7 +24,7 @@ use serde::Serialize;
 use serde_json::json;
 use std::sync::Arc;
 
-/// What a sealed node is asked lies in `standing`.
+/// The routes that a sealed node serves are in the crate's `status` module.
 pub(super) fn routes() -> Vec<(&'static str, At)> {
     vec![(
         "/sys/seal",
@@ -34,7 +35,7 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
     )]
 }
 
-/// What is said of a cluster's first keys. `stored_shares` has no effect, as in OpenBao.
+/// The fields of `sys/init`. `stored_shares` has no effect, as in OpenBao.
 pub(crate) const INIT_FIELDS: [Field; 8] = [
     SECRET_SHARES,
     SECRET_THRESHOLD,
@@ -57,13 +58,13 @@ pub(crate) const INIT_FIELDS: [Field; 8] = [
 
 const TOKEN_PGP_KEY: &str = "root_token_pgp_key";
 
-/// Whether the cluster has keys.
+/// Reports whether the cluster is initialized.
 pub(crate) async fn init_status(State(edge): State<Arc<Edge>>) -> Answer {
     let is_initialised = Standing::of(&edge).is_initialised;
     Answer::json(StatusCode::OK, &json!({ "initialized": is_initialised }))
 }
 
-/// Makes a cluster's first keys, and answers the shares that open it, with the first root token.
+/// Creates a cluster's first keys, and returns the unseal keys and the first root token.
 pub(crate) async fn initialise(
     State(edge): State<Arc<Edge>>,
     Stranger(caller): Stranger,
@@ -84,7 +85,7 @@ pub(crate) async fn initialise(
                  token comes from `conclave vault root-token`",
             ));
         }
-        // Nobody else has PGP keys looked at.
+        // Reject early, so that anonymous callers cannot make an initialized node parse PGP keys.
         Some(SharedSeal::Sealed(_) | SharedSeal::Open(_)) => {
             return Err(share::refused(
                 &edge,
@@ -135,7 +136,7 @@ fn refuse_recovery(fields: &Fields) -> Result<(), Refusal> {
     )))
 }
 
-/// What is said to open a node.
+/// The fields of `sys/unseal`.
 pub(crate) const UNSEAL_FIELDS: [Field; 3] = [
     KEY,
     field(
@@ -146,7 +147,7 @@ pub(crate) const UNSEAL_FIELDS: [Field; 3] = [
     field("migrate", Kind::Flag, "There is no other seal to move from.").rejected_by_handler(),
 ];
 
-/// Takes a share, or forgets those that came from the same address.
+/// Accepts an unseal key, or with `reset` discards those that came from the same address.
 pub(crate) async fn unseal(
     State(edge): State<Arc<Edge>>,
     Stranger(caller): Stranger,
@@ -175,7 +176,7 @@ pub(crate) async fn unseal(
     Ok(told(&edge))
 }
 
-/// Whether the node has its keys, and how far people are with opening it.
+/// Reports whether the node is sealed, and the progress of unsealing.
 pub(crate) async fn status(State(edge): State<Arc<Edge>>) -> Answer {
     told(&edge)
 }
@@ -190,7 +191,7 @@ fn told(edge: &Edge) -> Answer {
         Some(SharedSeal::Open(sharing)) => (None, Some(*sharing)),
         Some(SharedSeal::NotInitialised | SharedSeal::Unknown) | None => (None, None),
     };
-    // A file is one key, and opens the node by itself.
+    // A key file is reported as one share with a threshold of one.
     let alone = u8::from(shared.is_none());
     let mut body = json!({
         "type": if shared.is_some() { SHAMIR } else { "keyfile" },
@@ -209,7 +210,7 @@ fn told(edge: &Edge) -> Answer {
     Answer::json(StatusCode::OK, &body)
 }
 
-/// The other nodes go on.
+/// Seals only this node. The others keep serving.
 async fn seal(call: Call) -> Result<Answer, Refusal> {
     call.edge.operator.close(&call.caller).await?;
     Ok(Answer::empty(StatusCode::NO_CONTENT))

@@ -1,5 +1,5 @@
-//! PGP keys that a request names. What it asks for is encrypted for their holders: shares for one each, in the order of the
-//! keys, and a root token for one.
+//! Parses the PGP keys in a request. Each share is encrypted for the key at the same position, and a root
+//! token for a single key.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use conclave_process::telemetry::in_current_span;
@@ -11,7 +11,7 @@ use conclave_vault::{
 };
 use tokio::task::spawn_blocking;
 
-/// One for each share.
+/// One key for each share.
 pub(super) const PGP_KEYS: Field = field(
     "pgp_keys",
     Kind::Texts,
@@ -19,13 +19,13 @@ pub(super) const PGP_KEYS: Field = field(
      encrypted for its holder.",
 );
 
-/// How a request wants a key to be dealt, and for whom.
+/// How to split the seal key, and the PGP keys to encrypt the shares for, if any.
 pub(super) async fn dealing(fields: &Fields, sharing: Sharing) -> Result<Dealing, Refusal> {
     let said = fields.strings(PGP_KEYS.name)?.unwrap_or_default();
     if said.is_empty() {
         return Ok(Dealing::in_clear(sharing));
     }
-    // Counted first: to read one takes a while.
+    // Check the count first, because parsing a key is slow.
     if said.len() != usize::from(sharing.shares()) {
         let reason = format!(
             "there must be one for each share: {} are wanted, and there are {} keys",
@@ -38,7 +38,7 @@ pub(super) async fn dealing(fields: &Fields, sharing: Sharing) -> Result<Dealing
     Dealing::encrypted(sharing, holders).map_err(|error| Refusal::field(PGP_KEYS.name, error))
 }
 
-/// The one key that a field names, if any.
+/// Parses the single PGP key in a field, if it is set.
 pub(super) async fn key(fields: &Fields, name: &'static str) -> Result<Option<PgpKey>, Refusal> {
     match fields.string(name)?.filter(|said| !said.is_empty()) {
         Some(said) => Ok(read(name, vec![said.to_string()]).await?.pop()),
@@ -46,7 +46,7 @@ pub(super) async fn key(fields: &Fields, name: &'static str) -> Result<Option<Pg
     }
 }
 
-/// Signatures are checked, which keeps a thread busy.
+/// Parses keys on a blocking thread, because verifying their signatures takes CPU time.
 async fn read(name: &'static str, said: Vec<String>) -> Result<Vec<PgpKey>, Refusal> {
     let reading = spawn_blocking(in_current_span(move || {
         let keys = said.iter().enumerate().map(|(at, said)| {
@@ -60,7 +60,7 @@ async fn read(name: &'static str, said: Vec<String>) -> Result<Vec<PgpKey>, Refu
     read.unwrap_or_else(|_| Err(invalid(format!("{name}: a key cannot be read"))))
 }
 
-/// `base64` breaks lines.
+/// Ignores white space, because the `base64` command wraps lines.
 fn bytes_of(said: &str) -> Option<Vec<u8>> {
     let whole: String = said.split_ascii_whitespace().collect();
     STANDARD.decode(whole).ok()

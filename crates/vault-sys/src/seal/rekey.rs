@@ -1,5 +1,5 @@
-//! Another seal key in place of the present one, once enough holders of its shares agree: `sys/rekey/`, and `sys/rotate/root/`
-//! as OpenBao calls it by now. The node at which it was begun has it in hand; the others know nothing of it until it is done.
+//! `sys/rekey/`, which OpenBao also calls `sys/rotate/root/`: replaces the seal key once a threshold of its
+//! shares was submitted. Only the node at which a rekey was started knows of it until it is complete.
 
 use super::{
     holder::{BEGUN, ShareHolder, TAKES_SHARES},
@@ -101,7 +101,7 @@ async fn status(holder: ShareHolder) -> Result<Answer, Refusal> {
     told(&holder, rekeying.as_ref())
 }
 
-/// How far it is at this node.
+/// Responds with the progress of the rekey at this node.
 fn told(holder: &ShareHolder, rekeying: Option<&Rekeying>) -> Result<Answer, Refusal> {
     let required = match holder.edge.operator.shared_seal() {
         None => return Err(not_shared()),
@@ -214,7 +214,7 @@ async fn update(holder: ShareHolder, body: Body) -> Result<Answer, Refusal> {
     }
 }
 
-/// How many of the new shares came back.
+/// Responds with the number of new shares that were submitted for verification.
 async fn verification(holder: ShareHolder) -> Result<Answer, Refusal> {
     let rekeying = holder.edge.operator.rekeying();
     let rekeying = rekeying.ok_or_else(|| invalid("no rekey configuration found"))?;
@@ -264,7 +264,7 @@ fn not_shared() -> Refusal {
     invalid("a key file opens this cluster, not shares: `conclave seal rekey` replaces its key")
 }
 
-/// Recovery keys belong to seals that open by themselves and need people for the rest. There are none here.
+/// Recovery keys belong to auto-unseal, which is not supported.
 async fn no_recovery_keys() -> Refusal {
     invalid("recovery keys are not supported: shares open this cluster, or a key file")
 }

@@ -1,6 +1,8 @@
-//! A root token for people who have enough shares of the seal key: `sys/generate-root/`, and `sys/generate-root-token/` as
-//! OpenBao calls it by now. It is hidden by a one-time password, or encrypted for a PGP key, so that whoever enters the last
-//! share cannot read it alone.
+//! `sys/generate-root/`, which OpenBao also calls `sys/generate-root-token/`: generates a root token once a
+//! threshold of unseal keys was submitted.
+//!
+//! The token is encoded with a one-time password or encrypted for a PGP key, so the holder of the last share
+//! cannot read it.
 
 use super::{
     holder::{BEGUN, ShareHolder, TAKES_SHARES},
@@ -78,11 +80,11 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
 
 const PGP_KEY: &str = "pgp_key";
 
-/// As long as a token is. Clients that know longer ones get longer ones.
+/// The length of a token. A longer one-time password gives a longer token.
 const OTP_CHARACTERS: usize = 26;
 const OTP_ALPHABET: &[u8] = b"0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz";
 
-/// How far it is, and at last the token.
+/// The progress of an attempt and, once it is complete, the encoded token.
 #[derive(Default, Serialize)]
 struct Attempt {
     nonce: String,
@@ -101,7 +103,7 @@ async fn attempt(holder: ShareHolder) -> Result<Answer, Refusal> {
     told(&holder, None)
 }
 
-/// `otp`: one that was made for whoever asked.
+/// Responds with the progress. `otp` is a one-time password that was just generated for the caller.
 fn told(holder: &ShareHolder, otp: Option<Zeroizing<String>>) -> Result<Answer, Refusal> {
     let operator = &holder.edge.operator;
     let required = match operator.shared_seal() {
@@ -143,7 +145,7 @@ async fn begin(holder: ShareHolder, body: Body) -> Result<Answer, Refusal> {
     told(&holder, made)
 }
 
-/// What is to hide the token, and the one-time password if it was made here.
+/// Parses how the token is to be protected. Also returns the one-time password if it was generated here.
 async fn wanted(fields: &Fields) -> Result<(NewRootToken, Option<Zeroizing<String>>), Refusal> {
     let otp = fields.string("otp")?.filter(|otp| !otp.is_empty());
     if let Some(key) = pgp::key(fields, PGP_KEY).await? {
@@ -204,7 +206,7 @@ async fn update(holder: ShareHolder, body: Body) -> Result<Answer, Refusal> {
     Ok(envelope::answer_on_top(caller, &made))
 }
 
-/// Each byte of a text with that of a one-time password of the same length: hidden, or shown again.
+/// XORs a text with a one-time password of the same length, which both encodes and decodes it.
 fn hidden(text: &[u8], otp: &[u8]) -> Zeroizing<Vec<u8>> {
     Zeroizing::new(text.iter().zip(otp).map(|(byte, other)| byte ^ other).collect())
 }

@@ -1,4 +1,4 @@
-//! Shares as requests and answers have them.
+//! Unseal keys (Shamir shares) in requests and responses.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use conclave_api::Edge;
@@ -13,10 +13,10 @@ use serde::{Serialize, Serializer};
 use std::fmt::Write;
 use zeroize::Zeroizing;
 
-/// The field that has one.
+/// The field that holds an unseal key.
 pub(super) const KEY: Field = field("key", Kind::Text, "A share, in hexadecimal digits or in base64.");
 
-/// How a key is to be dealt.
+/// The fields that say how the seal key is split.
 pub(super) const SECRET_SHARES: Field = field(
     "secret_shares",
     Kind::Integer,
@@ -25,21 +25,21 @@ pub(super) const SECRET_SHARES: Field = field(
 pub(super) const SECRET_THRESHOLD: Field =
     field("secret_threshold", Kind::Integer, "How many of them are needed.");
 
-/// The share that a body says.
+/// Parses the unseal key in a request.
 pub(super) fn said(fields: &Fields) -> Result<Share, Refusal> {
     let key = fields.string(KEY.name)?.filter(|key| !key.trim().is_empty());
     let key = key.ok_or_else(|| invalid("'key' must be specified in request body as JSON"))?;
     read(&key)
 }
 
-/// A share as its holder kept it.
+/// Parses an unseal key in hexadecimal or base64.
 fn read(text: &str) -> Result<Share, Refusal> {
     let share = Share::from_text(conclave_types::credential::trim(text))
         .ok_or_else(|| invalid("'key' must be a valid hex or base64 string"))?;
     share.map_err(|error| Refusal::field(KEY.name, error))
 }
 
-/// How a request wants a key to be dealt.
+/// Parses the number of shares and the threshold.
 pub(super) fn sharing(fields: &Fields) -> Result<Sharing, Refusal> {
     let count = |field: Field| {
         let count = fields.integer(field.name)?.unwrap_or(0);
@@ -54,10 +54,10 @@ pub(super) fn sharing(fields: &Fields) -> Result<Sharing, Refusal> {
     Sharing::new(shares, threshold).map_err(|error| Refusal::field(wrong.name, error))
 }
 
-/// Shares that are given out: here, once, and nowhere else.
+/// New unseal keys in a response. They are returned once and never stored.
 #[derive(Serialize)]
 pub(super) struct GivenOut {
-    /// In hexadecimal digits.
+    /// In hexadecimal.
     keys: Vec<Shown>,
     keys_base64: Vec<Shown>,
 }
@@ -81,7 +81,7 @@ impl GivenOut {
     }
 }
 
-/// Of the PGP keys that shares were encrypted for, as Vault tells them: nothing where there are none.
+/// The fingerprints of the PGP keys that the shares are encrypted for. `None` if they are in plaintext.
 pub(super) fn fingerprints(shares: &[Given<Share>]) -> Option<Vec<&str>> {
     let fingerprint = |share| match share {
         &Given::InClear(_) => None,
@@ -99,13 +99,13 @@ fn digits(bytes: &[u8]) -> Zeroizing<String> {
 }
 
 pub(super) fn in_base64(bytes: &[u8]) -> Zeroizing<String> {
-    // Grown later it would leave copies.
+    // Reserve the full length, because a reallocation would leave a copy in freed memory.
     let mut text = Zeroizing::new(String::with_capacity(bytes.len().div_ceil(3) * 4));
     STANDARD.encode_string(bytes, &mut text);
     text
 }
 
-/// A text for whoever asked, wiped afterwards.
+/// A secret string in a response, which is wiped when dropped.
 #[derive(Default)]
 pub(super) struct Shown(pub(super) Zeroizing<String>);
 
@@ -115,8 +115,8 @@ impl Serialize for Shown {
     }
 }
 
-/// Why something was not done by shares. Whoever enters wrong ones again and again is told to come back later; a right one
-/// counts all the same, so that nobody keeps its holder out who calls from the same address.
+/// Converts an error of a share operation. Repeated wrong keys from one address are rate limited. A correct
+/// key is always accepted, so an attacker at the same address cannot lock out its holder.
 pub(super) fn refused(edge: &Edge, caller: &Caller, error: SharesError) -> Refusal {
     let error = match error {
         SharesError::Operation(error) => return error.into(),
