@@ -28,8 +28,9 @@ use conclave_vault::{
     errors::{Refusal, invalid},
     fields::Fields,
     logins::{
-        LoggedIn, issue, login_field, names, networks, refused,
-        standing::{self, Presented},
+        LoggedIn, issue, login_field,
+        login_preconditions::{self, Presented},
+        names, networks, refused,
     },
     routes::{At, Kind, Terms, field},
 };
@@ -111,8 +112,8 @@ async fn login(call: PublicCall, body: Body) -> Result<Answer, Refusal> {
     if check_source(&role.record, presented.as_ref(), from).is_err() {
         // This node's copy of the role may be stale, so check again after a read barrier.
         let name = names::record(&address, &role_name);
-        let present = standing::find_now::<Role>(&edge, home, name, deadline).await?;
-        let is_the_same = |present: &standing::Found<Role>| {
+        let present = login_preconditions::find_now::<Role>(&edge, home, name, deadline).await?;
+        let is_the_same = |present: &login_preconditions::Found<Role>| {
             let present = &present.record;
             present.key == role.record.key && (presented.is_some() || !present.binds_secret_id)
         };
@@ -144,13 +145,13 @@ async fn role_of(
     address: &Address,
     role_id: &str,
     deadline: Instant,
-) -> Result<Option<(String, standing::Found<Role>)>, OperationError> {
+) -> Result<Option<(String, login_preconditions::Found<Role>)>, OperationError> {
     let (home, id) = (address.home(), names::record(address, role_id));
-    let Some(of_id) = standing::find::<RoleOfId>(edge, home, id, deadline).await? else {
+    let Some(of_id) = login_preconditions::find::<RoleOfId>(edge, home, id, deadline).await? else {
         return Ok(None);
     };
     let name = of_id.record.role.clone();
-    let role = standing::find::<Role>(edge, home, names::record(address, &name), deadline).await?;
+    let role = login_preconditions::find::<Role>(edge, home, names::record(address, &name), deadline).await?;
     let role = role.filter(|role| role.record.id == role_id);
     Ok(role.map(|role| (name, role)))
 }

@@ -21,8 +21,8 @@ use conclave_vault::{
     fields::Fields,
     listing,
     logins::{
+        login_preconditions,
         names::{self, named},
-        standing,
     },
     paths::Rest,
     routes::{At, Field, Kind, field},
@@ -225,7 +225,7 @@ fn accessor(body: &Body) -> Result<Zeroizing<String>, Refusal> {
 /// IDs.
 async fn role(call: &Call, name: &Rest) -> Result<(Arc<Role>, NamespacePath), Refusal> {
     let name = names::record(&call.address, &named(name)?);
-    let role = standing::find_now::<Role>(&call.edge, call.home(), name, call.deadline()).await?;
+    let role = login_preconditions::find_now::<Role>(&call.edge, call.home(), name, call.deadline()).await?;
     let role = role.ok_or(Refusal::UnsupportedPath)?.record;
     let shelf = role.shelf(call.home());
     let shelf = shelf.map_err(|error| OperationError::Invalid(error.to_string()))?;

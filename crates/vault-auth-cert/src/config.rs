@@ -1,6 +1,6 @@
 //! `config`: the mount-wide settings of the certificate auth method.
 
-use super::beside::Beside;
+use super::mount_record::Beside;
 use conclave_api::{Answer, Edge};
 use conclave_catalog::registry::Record;
 use conclave_cluster::model::Action;

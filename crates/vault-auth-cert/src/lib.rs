@@ -15,15 +15,15 @@
 //!
 //! May depend on `conclave-vault` and the crates below it, never on another secrets engine or auth method.
 
-mod beside;
 mod certificate;
+mod client_chain;
 mod config;
+mod crls;
 mod login;
+mod mount_record;
 mod renewal;
-mod revoked;
 mod role;
 mod roles;
-mod shown;
 
 use conclave_service::mounts::Engine;
 use conclave_vault::{
@@ -42,7 +42,7 @@ pub static BACKEND: Backend = Backend {
 
 fn routes() -> Vec<(&'static str, At)> {
     let mut routes = roles::routes();
-    routes.extend(revoked::routes());
+    routes.extend(crls::routes());
     routes.extend([config::route(), login::route()]);
     routes
 }

@@ -2,10 +2,10 @@
 
 use super::{
     certificate::Certificate,
+    client_chain::Shown,
     config::Config,
-    revoked::Lists,
+    crls::Lists,
     role::{NotLetIn, Role},
-    shown::Shown,
 };
 use conclave_api::{Answer, Edge};
 use conclave_cluster::model::Action;
@@ -17,8 +17,9 @@ use conclave_vault::{
     errors::{Refusal, invalid},
     fields::Fields,
     logins::{
-        LoggedIn, issue, names, networks, refused,
-        standing::{self, Found},
+        LoggedIn, issue,
+        login_preconditions::{self, Found},
+        names, networks, refused,
     },
     routes::{At, Kind, Terms, field},
 };
@@ -123,7 +124,8 @@ impl Attempt<'_> {
             },
         };
         let (home, record) = (self.address.home(), names::record(self.address, &name));
-        let Some(role) = standing::find::<Role>(self.edge, home, record, self.deadline).await? else {
+        let Some(role) = login_preconditions::find::<Role>(self.edge, home, record, self.deadline).await?
+        else {
             return Ok(Err(NotLetIn::nobody_speaks()));
         };
         let judged = role

@@ -3,15 +3,15 @@
 
 use super::{
     certificate::Certificate,
+    client_chain::Shown,
     config::Config,
-    revoked::Lists,
+    crls::Lists,
     role::{NotLetIn, Role},
-    shown::Shown,
 };
 use conclave_service::operations::OperationError;
 use conclave_vault::{
     errors::Refusal,
-    logins::{Renewal, TokenParameters, standing, within_change},
+    logins::{Renewal, TokenParameters, login_preconditions, within_change},
 };
 
 /// The role's current token settings. `None` if it was deleted.
@@ -30,7 +30,7 @@ pub(super) async fn parameters(renewal: Renewal<'_>) -> Result<Option<TokenParam
     let shown = Shown(connection.clone());
     let accessor = &made_by.accessor;
     let record = format!("{accessor}/{}", made_by.name);
-    let Some(role) = standing::find_now::<Role>(edge, home, record, deadline).await? else {
+    let Some(role) = login_preconditions::find_now::<Role>(edge, home, record, deadline).await? else {
         return Ok(None);
     };
     let config = Config::of(edge, home, accessor, deadline).await?;

@@ -1,6 +1,6 @@
 //! A certificate role: which certificates it trusts, the constraints on their names, and its token settings.
 
-use super::{certificate::Certificate, revoked::Lists};
+use super::{certificate::Certificate, crls::Lists};
 use conclave_catalog::registry::Record;
 use conclave_files::{
     certificate_flaws::{CertificateFlaw, tls_error_in_words},

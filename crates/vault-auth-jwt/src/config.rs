@@ -17,7 +17,7 @@ use conclave_vault::{
         codec::{Codec, Flag, Text, Texts},
         field, setting,
     },
-    logins::{names, standing},
+    logins::{login_preconditions, names},
     routes::At,
 };
 use futures::future::try_join_all;
@@ -250,7 +250,8 @@ impl Config {
         address: &Address,
         deadline: Instant,
     ) -> Result<Option<Arc<Self>>, OperationError> {
-        let found = standing::find::<Self>(edge, address.home(), record(address), deadline).await?;
+        let found =
+            login_preconditions::find::<Self>(edge, address.home(), record(address), deadline).await?;
         Ok(found.map(|found| found.record))
     }
 

@@ -11,13 +11,13 @@
 //!
 //! May depend on `conclave-vault` and the crates below it, never on another secrets engine or auth method.
 
+mod claim_mapping;
 mod config;
 mod login;
 mod oidc;
 mod role;
 mod role_codecs;
 mod template;
-mod who;
 
 use conclave_api::Edge;
 use conclave_service::{mounts::Engine, operations::OperationError};

@@ -1,6 +1,6 @@
 //! Logs in with a JWT that the caller already has.
 
-use super::{config::Config, role::Role, role_codecs::LoginKind, who::who};
+use super::{claim_mapping::map_claims, config::Config, role::Role, role_codecs::LoginKind};
 use conclave_api::{Answer, Edge};
 use conclave_cluster::model::Action;
 use conclave_identity::jwt::{Claims, Expected, Jwt, VerifyError};
@@ -12,7 +12,7 @@ use conclave_vault::{
     call::{Call, PublicCall},
     errors::{Refusal, invalid},
     fields::Fields,
-    logins::{issue, names, networks, refused, standing},
+    logins::{issue, login_preconditions, names, networks, refused},
     routes::{At, Kind, Terms, field},
 };
 use jiff::Timestamp;
@@ -52,7 +52,8 @@ async fn login(call: PublicCall, body: Body) -> Result<Answer, Refusal> {
     let config = configured(&edge, &address, deadline).await?;
     let name = role_name(role.as_deref().map(String::as_str), &config)?;
     let role =
-        standing::find::<Role>(&edge, address.home(), names::record(&address, &name), deadline).await?;
+        login_preconditions::find::<Role>(&edge, address.home(), names::record(&address, &name), deadline)
+            .await?;
     let role = role.ok_or_else(|| invalid(format!("role {name:?} could not be found")))?;
     if role.record.kind == LoginKind::Oidc {
         return Err(invalid("role with oidc role_type is not allowed"));
@@ -64,7 +65,7 @@ async fn login(call: PublicCall, body: Body) -> Result<Answer, Refusal> {
             return Err(OperationError::Denied.into());
         }
         let claims = verified(&edge, &config, &role.record, &jwt, deadline).await?;
-        who(&name, &role.record, &claims, BTreeMap::new())
+        map_claims(&name, &role.record, &claims, BTreeMap::new())
     };
     match proved.await {
         Ok(who) => {

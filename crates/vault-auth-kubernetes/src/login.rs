@@ -17,7 +17,7 @@ use conclave_vault::{
     call::{Call, PublicCall},
     errors::{Refusal, invalid},
     fields::Fields,
-    logins::{LoggedIn, issue, names, networks, refused, standing},
+    logins::{LoggedIn, issue, login_preconditions, names, networks, refused},
     routes::{At, Kind, Terms, field},
 };
 use jiff::Timestamp;
@@ -74,7 +74,7 @@ async fn login(call: PublicCall, body: Body) -> Result<Answer, Refusal> {
         .await
         .map_err(OperationError::from)?;
     let record = names::record(&address, &name.to_lowercase());
-    let role = standing::find::<Role>(&edge, address.home(), record, deadline).await?;
+    let role = login_preconditions::find::<Role>(&edge, address.home(), record, deadline).await?;
     let role = role.ok_or_else(|| invalid(format!("invalid role name {:?}", *name)))?;
     let config = Config::of(&edge, &address, deadline).await?;
     let config = config.ok_or_else(|| invalid("could not load backend configuration"))?;

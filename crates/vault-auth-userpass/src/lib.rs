@@ -14,7 +14,7 @@ use conclave_vault::{
     call::{Call, PublicCall},
     errors::{Refusal, invalid},
     fields::Fields,
-    logins::{LoggedIn, issue, lockout, names, networks, refused, standing},
+    logins::{LoggedIn, issue, lockout, login_preconditions, names, networks, refused},
     paths::Rest,
     routes::{At, Kind, Terms, field},
 };
@@ -68,7 +68,8 @@ async fn login(call: PublicCall, name: Rest, body: Body) -> Result<Answer, Refus
     if is_locked_out {
         return Err(refused(&edge, &caller, &address, &name, denied()).await);
     }
-    let user = standing::find::<User>(&edge, home, names::record(&address, &name), deadline).await?;
+    let user =
+        login_preconditions::find::<User>(&edge, home, names::record(&address, &name), deadline).await?;
     let kept = user.as_ref().map(|user| user.record.password.clone());
     let comparing = passwords::is_right(&caller, queue.clone(), password, kept, deadline);
     let (place, is_right) = join(queue.place(), comparing).await;

@@ -10,14 +10,14 @@ use conclave_service::{
 use conclave_types::object::Object;
 use conclave_vault::{
     address::Address,
+    authenticate,
+    authorize::Bearer,
     backend::Backend,
     body::Body,
     call::Call,
     envelope,
     errors::{Refusal, invalid},
     fields::{FieldSource, SNAPSHOT_FIELDS},
-    holder,
-    judge::Bearer,
     query,
     routes::At,
 };
@@ -182,7 +182,7 @@ fn within(edge: &Edge, bearer: &Bearer, headers: &HeaderMap) -> Result<Within, R
         },
         None => {
             let keyring = edge.sealer.keyring().map_err(OperationError::from)?;
-            let presented = holder::token(headers).unwrap_or_default();
+            let presented = authenticate::token(headers).unwrap_or_default();
             Within {
                 lease: LeaseId(keyring.lease_id(presented)),
                 is_lease: false,

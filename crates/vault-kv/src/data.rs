@@ -1,6 +1,6 @@
 //! The KV v2 `data/` routes, which read, write, patch and delete values.
 
-use super::{named::Named, request_fields::DATA};
+use super::{request_fields::DATA, secret_path::Named};
 use conclave_api::{Answer, Edge};
 use conclave_cluster::{command::Which, model::Version};
 use conclave_service::operations::{

@@ -18,17 +18,17 @@
 //!
 //! May depend on `conclave-vault` and the crates below it, never on another secrets engine or auth method.
 
-mod astray;
 pub mod cubbyhole;
 mod data;
 mod listing;
 mod metadata;
-mod named;
 mod request_fields;
 mod rules;
+mod secret_path;
 mod store_config;
 mod subkeys;
 mod v1;
+mod v1_path_hint;
 mod versions;
 
 use conclave_cluster::model::Action;
@@ -156,7 +156,7 @@ fn second_version() -> Vec<(&'static str, At)> {
         ),
         (
             "/kv2/metadata",
-            all(At::anything(which, Info, astray::at_the_root)),
+            all(At::anything(which, Info, v1_path_hint::at_the_root)),
         ),
         ("/kv2/metadata/", all(At::new(which).read(Info, v1::nothing))),
         (
@@ -183,8 +183,8 @@ fn second_version() -> Vec<(&'static str, At)> {
         ),
         (
             "/kv2/{*path}",
-            At::anything("Nothing: paths of version 1 of this API are no paths here.", Info, astray::elsewhere)
-                .write(Info, astray::written)
+            At::anything("Nothing: paths of version 1 of this API are no paths here.", Info, v1_path_hint::elsewhere)
+                .write(Info, v1_path_hint::written)
                 .on(Terms::UNRECORDED),
         ),
     ]

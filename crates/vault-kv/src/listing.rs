@@ -1,6 +1,6 @@
 //! Lists a directory's secrets, or scans all below it, optionally with their metadata.
 
-use super::{metadata::Metadata, named::Named, request_fields::EXCLUDE_DELETED};
+use super::{metadata::Metadata, request_fields::EXCLUDE_DELETED, secret_path::Named};
 use conclave_api::{Answer, Edge};
 use conclave_service::operations::{Caller, Depth, OperationError, PageQuery, Section};
 use conclave_types::name::SecretName;

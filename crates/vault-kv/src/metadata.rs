@@ -1,9 +1,9 @@
 //! The KV v2 `metadata/` routes: a secret's settings, custom metadata and versions.
 
 use super::{
-    named::Named,
     request_fields::{EXCLUDE_DELETED, PATH},
     rules::{FIELDS as RULES, METADATA_CAS_REQUIRED, WantedRules},
+    secret_path::Named,
 };
 use conclave_api::{Answer, Edge};
 use conclave_cluster::model::{EndAction, Version};

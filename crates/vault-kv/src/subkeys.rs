@@ -1,6 +1,6 @@
 //! The KV v2 `subkeys/` route, which returns a secret's keys without their values.
 
-use super::{data, named::Named};
+use super::{data, secret_path::Named};
 use conclave_api::Answer;
 use conclave_types::object::Object;
 use conclave_vault::{

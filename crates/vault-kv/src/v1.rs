@@ -1,6 +1,6 @@
 //! The KV v1 handlers. A secret has one value, and a write destroys the previous one.
 
-use super::named::Named;
+use super::secret_path::Named;
 use conclave_api::Answer;
 use conclave_cluster::command::Which;
 use conclave_service::{

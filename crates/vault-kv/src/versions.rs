@@ -1,6 +1,6 @@
 //! The KV v2 `delete/`, `undelete/` and `destroy/` routes, which act on the versions that a request lists.
 
-use super::{data, named::Named, request_fields::VERSIONS};
+use super::{data, request_fields::VERSIONS, secret_path::Named};
 use conclave_api::Answer;
 use conclave_cluster::model::Version;
 use conclave_service::operations::{Change, Versions};

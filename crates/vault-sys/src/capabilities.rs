@@ -8,12 +8,13 @@ use conclave_service::{
     mounts::Namespace,
 };
 use conclave_vault::{
+    authenticate,
     body::Body,
     call::Call,
     envelope,
     errors::{Refusal, invalid},
     fields::Fields,
-    holder, policies,
+    policies,
     routes::{At, Field, Kind, Terms, field},
 };
 use std::collections::BTreeMap;
@@ -71,7 +72,7 @@ pub(super) async fn of_token(call: Call, body: Body) -> Result<Answer, Refusal> 
     let token = fields.string("token")?.filter(|token| !token.is_empty());
     let token = token.ok_or_else(|| invalid("no token found"))?;
     let namespace = &call.address.namespace;
-    if holder::is_of_development(&call.edge, &call.arrival, &token) {
+    if authenticate::is_of_development(&call.edge, &call.arrival, &token) {
         return answer(&call, &fields, (namespace, None)).await;
     }
     let by = By::Bearer(token.as_bytes());
@@ -124,7 +125,7 @@ async fn answer(
         Some(token) => {
             let by = identity::By::Namespaces;
             Some(
-                policies::rights(&call.edge, namespace, token, by, call.deadline())
+                policies::acl_for_token(&call.edge, namespace, token, by, call.deadline())
                     .await?
                     .0,
             )

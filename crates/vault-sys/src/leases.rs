@@ -10,7 +10,6 @@ use conclave_cluster::model::{Action, LeaseId};
 use conclave_service::leases::{Indexed, PathScan, Token};
 use conclave_vault::{
     address::Address,
-    belonging,
     body::Body,
     call::Call,
     envelope,
@@ -20,7 +19,7 @@ use conclave_vault::{
     listing::{self, LISTED_MAX},
     query,
     routes::{At, Field, Kind, Terms, field},
-    times, wrapping,
+    times, token_namespace, wrapping,
 };
 use serde_json::json;
 use std::collections::BTreeSet;
@@ -105,7 +104,7 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
 
 /// The last segment of a lease's ID. The path that issued the lease precedes it.
 fn name(lease: LeaseId, address: &Address) -> String {
-    format!("h{lease}{}", belonging::ending(&address.namespace))
+    format!("h{lease}{}", token_namespace::ending(&address.namespace))
 }
 
 /// The lease ID in the body or in the path.

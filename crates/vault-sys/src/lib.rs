@@ -25,12 +25,13 @@
 
 mod audit;
 mod availability;
-mod browsers;
 mod capabilities;
+mod cors;
 mod host;
 mod lease_lookup;
 mod leases;
 mod mount_config;
+mod mount_request;
 mod mounts;
 mod namespaces;
 mod node_state;
@@ -40,12 +41,11 @@ mod raft;
 mod remount;
 mod revoke_prefix;
 mod seal;
-mod standing;
+mod status;
 mod tools;
 mod ui;
-mod wanted;
 
-pub use standing::asks_for_health;
+pub use status::asks_for_health;
 
 use axum::{Router, extract::Request, middleware::from_fn};
 use conclave_api::Edge;
@@ -68,7 +68,7 @@ pub static BACKEND: Backend = Backend::new(Engine::System, "sys", routes);
 /// The router of everything below `/v1/`. Status endpoints are served even by a sealed or partitioned node.
 /// All other requests go to one of `backends`, within their quota.
 pub fn router(edge: Arc<Edge>, backends: Backends) -> Router {
-    let status = standing::router().with_state(edge.clone());
+    let status = status::router().with_state(edge.clone());
     let table = quotas::limited(table(backends, edge.clone()), edge.clone());
     let dispatcher = Arc::new(Dispatcher {
         edge,
@@ -76,13 +76,13 @@ pub fn router(edge: Arc<Edge>, backends: Backends) -> Router {
         table,
     });
     let answer = async move |request: Request| {
-        if standing::is_asked(request.uri()) {
+        if status::is_asked(request.uri()) {
             let answer = status.oneshot(request).await;
             return answer.unwrap_or_else(|never| match never {});
         }
         dispatcher.respond(request).await
     };
-    Router::new().fallback(answer).layer(from_fn(browsers::readable))
+    Router::new().fallback(answer).layer(from_fn(cors::readable))
 }
 
 fn routes() -> Vec<(&'static str, At)> {
@@ -114,7 +114,7 @@ fn routes() -> Vec<(&'static str, At)> {
         ),
         openapi::route(),
     ];
-    paths.extend(standing::routes());
+    paths.extend(status::routes());
     paths.extend(mounts::routes());
     paths.extend(remount::routes());
     paths.extend(namespaces::routes());
@@ -123,7 +123,7 @@ fn routes() -> Vec<(&'static str, At)> {
     paths.extend(availability::routes());
     paths.extend(host::routes());
     paths.extend(raft::routes());
-    paths.extend(browsers::routes());
+    paths.extend(cors::routes());
     paths.extend(audit::routes());
     paths.extend(tools::routes());
     paths.extend(password_policies::routes());

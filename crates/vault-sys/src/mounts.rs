@@ -3,7 +3,7 @@
 
 use super::{
     mount_config,
-    wanted::{self, Wanted},
+    mount_request::{self, Wanted},
 };
 use conclave_api::Answer;
 use conclave_cluster::model::Action;
@@ -48,7 +48,7 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
                 .read(Info, store)
                 .write(Put, write_store)
                 .delete(Delete, disable_store)
-                .fields(&wanted::fields()),
+                .fields(&mount_request::fields()),
         ),
         ("/sys/auth", all_logins()),
         ("/sys/auth/", all_logins()),
@@ -58,7 +58,7 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
                 .read(Info, login)
                 .write(Put, write_login)
                 .delete(Delete, disable_login)
-                .fields(&wanted::fields())
+                .fields(&mount_request::fields())
                 .on(Terms::WANTS_SUDO),
         ),
     ]

@@ -2,8 +2,8 @@
 
 use super::{
     address::{Address, Way},
-    holder::Holder,
-    judge::Bearer,
+    authenticate::Holder,
+    authorize::Bearer,
 };
 use axum::extract::FromRequestParts;
 use conclave_api::Edge;

@@ -29,9 +29,11 @@
 //! on a backend's crate.
 
 pub mod address;
+mod api_key;
 mod audit_path;
+pub mod authenticate;
+pub mod authorize;
 pub mod backend;
-pub mod belonging;
 pub mod body;
 pub mod call;
 pub mod envelope;
@@ -41,10 +43,7 @@ mod form;
 #[cfg(test)]
 mod fuzz;
 mod help;
-pub mod holder;
 pub mod identity;
-pub mod judge;
-mod keyed;
 pub mod lease_id;
 pub mod listing;
 pub mod logins;
@@ -54,6 +53,7 @@ pub mod policies;
 pub mod query;
 pub mod routes;
 pub mod times;
+pub mod token_namespace;
 pub mod tokens;
 pub mod version;
 pub mod wrapping;

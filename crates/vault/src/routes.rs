@@ -6,13 +6,13 @@ pub use super::fields::{Field, Kind, field};
 
 use super::{
     address::{self, Way},
+    authenticate,
+    authorize::{self, Asked},
     backend::Backends,
     body::{Body, BodyFormat, BodyLimit, FieldTypes},
     errors::{Refusal, invalid},
     fields::{Fields, Location},
     help::Help,
-    holder,
-    judge::{self, Asked},
     openapi, query, wrapping,
 };
 use axum::{
@@ -117,7 +117,7 @@ impl Terms {
         ..Self::ORDINARY
     };
     pub const MAKES_SECRETS: Self = Self {
-        is_there: Some(judge::is_secret_there),
+        is_there: Some(authorize::is_secret_there),
         ..Self::ORDINARY
     };
     /// The options for a route whose writes can create or update.
@@ -375,26 +375,26 @@ impl Route {
             Callers::Holders | Callers::ShareHolders(_) => false,
             Callers::Anybody => true,
             Callers::WithOrWithoutToken => {
-                holder::token(&parts.headers).is_none_or(wrapping::is_wrapping_token)
+                authenticate::token(&parts.headers).is_none_or(wrapping::is_wrapping_token)
             }
         };
         let format = self.body_format(&parts, operation, is_for_anybody);
         parts.extensions.insert(format);
         match at.terms.callers {
             _ if is_for_anybody => {
-                holder::let_anybody_in(&edge, &mut parts, asked).await?;
+                authenticate::let_anybody_in(&edge, &mut parts, asked).await?;
                 if let Some(check) = parts.extensions.remove::<Arc<dyn LoginCheck>>() {
                     check.check(&mut parts).await?;
                 }
             }
             Callers::ShareHolders(theirs) if theirs.contains(&operation) => {
-                holder::let_share_holder_in(&edge, &mut parts, asked).await?;
+                authenticate::let_share_holder_in(&edge, &mut parts, asked).await?;
             }
             Callers::ShareHolders(_) => {
-                let let_in = holder::let_in(&edge, &mut parts, asked).await;
+                let let_in = authenticate::let_in(&edge, &mut parts, asked).await;
                 let_in.map_err(Refusal::where_tokens_are_lost)?;
             }
-            _ => holder::let_in(&edge, &mut parts, asked).await?,
+            _ => authenticate::let_in(&edge, &mut parts, asked).await?,
         }
         if operation == Operation::Help {
             let way = Way::of(&parts.extensions);

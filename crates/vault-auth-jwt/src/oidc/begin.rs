@@ -19,7 +19,7 @@ use conclave_vault::{
     envelope,
     errors::{Refusal, invalid},
     fields::Fields,
-    logins::{names, standing},
+    logins::{login_preconditions, names},
 };
 use reqwest::Url;
 use serde::Serialize;
@@ -53,7 +53,8 @@ pub(super) async fn auth_url(call: PublicCall, body: Body) -> Result<Answer, Ref
         .ok_or_else(|| invalid("OIDC login is not configured for this mount"))?;
     let name = role_name(Some(&role), &config)?;
     let role =
-        standing::find::<Role>(&edge, address.home(), names::record(&address, &name), deadline).await?;
+        login_preconditions::find::<Role>(&edge, address.home(), names::record(&address, &name), deadline)
+            .await?;
     let role = role
         .ok_or_else(|| invalid(format!("role {name:?} could not be found")))?
         .record;

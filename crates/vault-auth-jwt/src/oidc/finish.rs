@@ -3,10 +3,10 @@
 
 use super::{
     super::{
+        claim_mapping::map_claims,
         config::Config,
         login::{configured, unanswered},
         role::Role,
-        who::who,
     },
     pending::PendingLogin,
     state::{NAMESPACE, Way},
@@ -20,7 +20,7 @@ use conclave_vault::{
     call::{Call, PublicCall},
     errors::{Refusal, invalid},
     fields::Fields,
-    logins::{LoggedIn, issue, names, networks, refused, standing},
+    logins::{LoggedIn, issue, login_preconditions, names, networks, refused},
     query,
 };
 use jiff::Timestamp;
@@ -165,9 +165,9 @@ impl Login {
         let (edge, home, name) = (&self.edge, self.address.home(), &self.begun.content.role);
         let config = configured(edge, &self.address, self.deadline).await?;
         let record = names::record(&self.address, name);
-        let role = standing::find::<Role>(edge, home, record, self.deadline).await?;
+        let role = login_preconditions::find::<Role>(edge, home, record, self.deadline).await?;
         let role = role.ok_or_else(|| failed("Role could not be found"))?;
-        match self.who(&config, &role.record, code, tokens).await {
+        match self.map_claims(&config, &role.record, code, tokens).await {
             Ok(who) => {
                 let marking = self
                     .begun
@@ -184,7 +184,7 @@ impl Login {
         }
     }
 
-    async fn who(
+    async fn map_claims(
         &self,
         config: &Config,
         role: &Role,
@@ -241,7 +241,7 @@ impl Login {
             };
             (format!("oauth2_{name}"), token.clone())
         });
-        who(
+        map_claims(
             &self.begun.content.role,
             role,
             &claims,

@@ -7,7 +7,7 @@
 //! | `counters` | the number of tokens and entities |
 
 mod counters;
-mod machine;
+mod host_info;
 mod metrics;
 
 use conclave_api::Answer;
@@ -28,7 +28,7 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
         (
             "/sys/host-info",
             At::new("The machine that this node runs on.")
-                .read(Info, machine::show)
+                .read(Info, host_info::show)
                 .on(Terms::WANTS_SUDO)
                 .only_in_root(),
         ),
@@ -88,7 +88,7 @@ async fn show_configuration(call: Call) -> Result<Answer, Refusal> {
 async fn list_versions(call: Call) -> Result<Answer, Refusal> {
     call.look("since when a node runs its version").await?;
     let about = json!({
-        "timestamp_installed": machine::running_since(),
+        "timestamp_installed": host_info::running_since(),
         "build_date": "",
         "commit_date": "",
         "previous_version": null,

@@ -13,19 +13,19 @@
 //! The crate's `status` module routes the requests that a sealed node must serve.
 
 mod data_keys;
-mod holder;
-mod opening;
 mod pgp;
 mod rekey;
 mod root_token;
 mod share;
+mod share_holder;
+mod unseal;
 
-pub(super) use opening::{INIT_FIELDS, UNSEAL_FIELDS, init_status, initialise, status, unseal};
+pub(super) use unseal::{INIT_FIELDS, UNSEAL_FIELDS, init_status, initialise, status, unseal};
 
 use conclave_vault::routes::At;
 
 pub(super) fn routes() -> Vec<(&'static str, At)> {
-    let mut paths = opening::routes();
+    let mut paths = unseal::routes();
     paths.extend(rekey::routes());
     paths.extend(root_token::routes());
     paths.extend(data_keys::routes());

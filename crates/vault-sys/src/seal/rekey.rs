@@ -2,9 +2,9 @@
 //! shares was submitted. Only the node at which a rekey was started knows of it until it is complete.
 
 use super::{
-    holder::{BEGUN, ShareHolder, TAKES_SHARES},
     pgp::{self, PGP_KEYS},
     share::{self, GivenOut, KEY, SECRET_SHARES, SECRET_THRESHOLD},
+    share_holder::{BEGUN, ShareHolder, TAKES_SHARES},
 };
 use conclave_api::Answer;
 use conclave_cluster::model::Action;

@@ -5,9 +5,9 @@
 //! cannot read it.
 
 use super::{
-    holder::{BEGUN, ShareHolder, TAKES_SHARES},
     pgp,
     share::{self, KEY, Shown},
+    share_holder::{BEGUN, ShareHolder, TAKES_SHARES},
 };
 use base64::{
     Engine as _,

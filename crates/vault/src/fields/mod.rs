@@ -14,14 +14,14 @@
 
 mod check;
 pub mod codec;
+mod collections;
 mod duration;
 mod field;
-mod several;
 mod table;
 
+pub use collections::Pairs;
 pub use conclave_vault_policy::field_types::{Kind, flag, integer, plain};
 pub use field::{Class, Field, Location, SNAPSHOT_FIELDS, field};
-pub use several::Pairs;
 pub use table::{Setting, Table, setting};
 
 use super::errors::{Refusal, invalid};

@@ -16,8 +16,8 @@ use super::{
     },
     common::Listed,
     entity::{Alias, By, Entity, drafted, note_absent, replace},
-    said,
-    shown::Places,
+    validation,
+    views::Places,
 };
 use conclave_api::Answer;
 use conclave_catalog::registry::Draft;
@@ -41,7 +41,7 @@ const FIELDS: [Field; 8] = [
         Metadata::KIND,
         "Key-value pairs, for policy templates.",
     ),
-    said::EXTERNAL_ID,
+    validation::EXTERNAL_ID,
     field(
         "issuer",
         Kind::Text,
@@ -68,7 +68,7 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
                 .read(Info, read)
                 .write(Put, write_by_id)
                 .delete(Delete, delete)
-                .fields(&said::with_path_parameters(&["id"], FIELDS.to_vec())),
+                .fields(&validation::with_path_parameters(&["id"], FIELDS.to_vec())),
         ),
     ]
 }
@@ -83,7 +83,7 @@ async fn read(call: Call, id: Rest) -> Result<Answer, Refusal> {
     let mut shown = Places::find(&call)
         .await?
         .alias(&entity, alias.ok_or(Refusal::Nothing)?);
-    shown["namespace_id"] = super::shown::id_of(&call.address.namespace).into();
+    shown["namespace_id"] = super::views::id_of(&call.address.namespace).into();
     Ok(envelope::answer(&call.caller, &shown))
 }
 
@@ -108,7 +108,7 @@ async fn list(call: Call) -> Result<Answer, Refusal> {
 
 async fn write(call: Call, body: Body) -> Result<Answer, Refusal> {
     let fields = Fields::read(&body)?;
-    let id = said::text(&fields, "id")?;
+    let id = validation::text(&fields, "id")?;
     store(&call, id, &fields).await
 }
 
@@ -126,12 +126,12 @@ struct Wanted {
 }
 
 async fn store(call: &Call, id: Option<String>, fields: &Fields) -> Result<Answer, Refusal> {
-    let entity = said::text(fields, "canonical_id")?;
+    let entity = validation::text(fields, "canonical_id")?;
     let wanted = Wanted {
         id,
-        entity: entity.or(said::text(fields, "entity_id")?),
-        mount_accessor: said::text(fields, "mount_accessor")?,
-        name: said::text(fields, "name")?,
+        entity: entity.or(validation::text(fields, "entity_id")?),
+        mount_accessor: validation::text(fields, "mount_accessor")?,
+        name: validation::text(fields, "name")?,
         custom_metadata: Metadata::parse(fields, "custom_metadata")?,
     };
     if wanted.id.is_none() && (wanted.mount_accessor.is_none() || wanted.name.is_none()) {

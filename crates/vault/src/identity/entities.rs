@@ -18,8 +18,8 @@ use super::{
     },
     entity::{self, By, Entity, drafted},
     group::{self, Groups},
-    said,
-    shown::Places,
+    validation,
+    views::Places,
 };
 use conclave_api::Answer;
 use conclave_catalog::registry::Draft;
@@ -38,7 +38,7 @@ pub(super) const SETTINGS: Table<Entity> = Table::new(&[
     .null_if_empty(),
     setting!(
         "policies",
-        said::Policies,
+        validation::Policies,
         Entity.policies,
         "Policies that the entity's tokens have besides their own."
     ),
@@ -48,8 +48,8 @@ pub(super) const SETTINGS: Table<Entity> = Table::new(&[
         Entity.is_disabled,
         "Whether its logins and its tokens' requests are denied."
     ),
-    Setting::unstored(said::EXTERNAL_ID),
-    Setting::unstored(said::SCIM_CLIENT_ID),
+    Setting::unstored(validation::EXTERNAL_ID),
+    Setting::unstored(validation::SCIM_CLIENT_ID),
 ]);
 
 fn request_fields() -> Vec<Field> {
@@ -81,7 +81,7 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
                 .read(Info, read)
                 .write(Put, write_by_id)
                 .delete(Delete, delete)
-                .fields(&said::with_path_parameters(&["id"], request_fields())),
+                .fields(&validation::with_path_parameters(&["id"], request_fields())),
         ),
         ("/identity/entity/name", names()),
         ("/identity/entity/name/", names()),
@@ -91,7 +91,7 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
                 .read(Info, read_by_name)
                 .write(Put, write_by_name)
                 .delete(Delete, delete_by_name)
-                .fields(&said::with_path_parameters(&["name"], request_fields())),
+                .fields(&validation::with_path_parameters(&["name"], request_fields())),
         ),
         (
             "/identity/entity/batch-delete",
@@ -159,14 +159,17 @@ async fn list(
 
 async fn write(call: Call, body: Body) -> Result<Answer, Refusal> {
     let fields = Fields::read(&body)?;
-    let (id, name) = (said::text(&fields, "id")?, said::text(&fields, "name")?);
+    let (id, name) = (
+        validation::text(&fields, "id")?,
+        validation::text(&fields, "name")?,
+    );
     let created = store(&call, id, name, Rename::Allowed, &fields).await?;
     Ok(written(&call, created, &fields))
 }
 
 async fn write_by_id(call: Call, id: Rest, body: Body) -> Result<Answer, Refusal> {
     let fields = Fields::read(&body)?;
-    let name = said::text(&fields, "name")?;
+    let name = validation::text(&fields, "name")?;
     let created = store(
         &call,
         Some(id.as_str().to_owned()),
@@ -180,10 +183,10 @@ async fn write_by_id(call: Call, id: Rest, body: Body) -> Result<Answer, Refusal
 
 async fn write_by_name(call: Call, name: Rest, body: Body) -> Result<Answer, Refusal> {
     let fields = Fields::read(&body)?;
-    if !said::is_name(name.as_str()) {
+    if !validation::is_name(name.as_str()) {
         return Err(Refusal::field("name", "it is too long"));
     }
-    let id = said::text(&fields, "id")?;
+    let id = validation::text(&fields, "id")?;
     let created = store(
         &call,
         id,
@@ -276,7 +279,7 @@ async fn delete_several(call: Call, body: Body) -> Result<Answer, Refusal> {
     if ids.is_empty() {
         return Err(invalid("missing entity ids to delete"));
     }
-    if ids.iter().any(|id| !said::is_name(id)) {
+    if ids.iter().any(|id| !validation::is_name(id)) {
         return Err(Refusal::field("entity_ids", "one of them is no id"));
     }
     if ids.len() > NAMED_MAX {

@@ -14,8 +14,8 @@ use super::{
     },
     common::Listed,
     group::{Group, GroupAlias, Groups, replace},
-    said,
-    shown::{Places, id_of},
+    validation,
+    views::{Places, id_of},
 };
 use conclave_api::Answer;
 use conclave_catalog::registry::Draft;
@@ -52,7 +52,7 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
                 .read(Info, read)
                 .write(Put, write_by_id)
                 .delete(Delete, delete)
-                .fields(&said::with_path_parameters(&["id"], FIELDS.to_vec())),
+                .fields(&validation::with_path_parameters(&["id"], FIELDS.to_vec())),
         ),
     ]
 }
@@ -83,7 +83,7 @@ async fn list(call: Call) -> Result<Answer, Refusal> {
 
 async fn write(call: Call, body: Body) -> Result<Answer, Refusal> {
     let fields = Fields::read(&body)?;
-    let id = said::text(&fields, "id")?;
+    let id = validation::text(&fields, "id")?;
     store(&call, id, &fields).await
 }
 
@@ -92,8 +92,11 @@ async fn write_by_id(call: Call, id: Rest, body: Body) -> Result<Answer, Refusal
 }
 
 async fn store(call: &Call, id: Option<String>, fields: &Fields) -> Result<Answer, Refusal> {
-    let (name, accessor) = (said::text(fields, "name")?, said::text(fields, "mount_accessor")?);
-    let canonical = said::text(fields, "canonical_id")?;
+    let (name, accessor) = (
+        validation::text(fields, "name")?,
+        validation::text(fields, "mount_accessor")?,
+    );
+    let canonical = validation::text(fields, "canonical_id")?;
     let name = name.ok_or_else(|| invalid("missing alias name"))?;
     let accessor = accessor.ok_or_else(|| invalid("missing mount_accessor"))?;
     call.check_accessor(&accessor).await?;

@@ -15,8 +15,8 @@ use super::{
     common::Listed,
     entity::{By, page},
     group::{Group, Groups, replace},
-    said,
-    shown::{Places, kind},
+    validation,
+    views::{Places, kind},
 };
 use conclave_api::Answer;
 use conclave_catalog::registry::Draft;
@@ -35,11 +35,11 @@ pub(super) const SETTINGS: Table<Group> = Table::new(&[
     .null_if_empty(),
     setting!(
         "policies",
-        said::Policies,
+        validation::Policies,
         Group.policies,
         "Policies that its members' tokens have besides their own."
     ),
-    Setting::unstored(said::SCIM_CLIENT_ID),
+    Setting::unstored(validation::SCIM_CLIENT_ID),
 ]);
 
 /// The settings, and the fields that are validated against other records.
@@ -87,7 +87,7 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
                 .read(Info, read)
                 .write(Put, write_by_id)
                 .delete(Delete, delete)
-                .fields(&said::with_path_parameters(&["id"], request_fields())),
+                .fields(&validation::with_path_parameters(&["id"], request_fields())),
         ),
         ("/identity/group/name", names()),
         ("/identity/group/name/", names()),
@@ -97,7 +97,10 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
                 .read(Info, read_by_name)
                 .write(Put, write_by_name)
                 .delete(Delete, delete_by_name)
-                .fields(&said::with_path_parameters(&["id", "name"], request_fields())),
+                .fields(&validation::with_path_parameters(
+                    &["id", "name"],
+                    request_fields(),
+                )),
         ),
     ]
 }
@@ -200,7 +203,10 @@ async fn list(call: &Call, key: fn(&Group) -> String) -> Result<Answer, Refusal>
 
 async fn write(call: Call, body: Body) -> Result<Answer, Refusal> {
     let fields = Fields::read(&body)?;
-    let (id, name) = (said::text(&fields, "id")?, said::text(&fields, "name")?);
+    let (id, name) = (
+        validation::text(&fields, "id")?,
+        validation::text(&fields, "name")?,
+    );
     match (&id, &name) {
         (Some(id), _) => store(&call, Some(Which::Id(id)), name.clone(), &fields).await,
         (None, Some(meant)) => store(&call, Some(Which::Name(meant)), name.clone(), &fields).await,
@@ -210,12 +216,12 @@ async fn write(call: Call, body: Body) -> Result<Answer, Refusal> {
 
 async fn write_by_id(call: Call, id: Rest, body: Body) -> Result<Answer, Refusal> {
     let fields = Fields::read(&body)?;
-    let name = said::text(&fields, "name")?;
+    let name = validation::text(&fields, "name")?;
     store(&call, Some(Which::Id(id.as_str())), name, &fields).await
 }
 
 async fn write_by_name(call: Call, name: Rest, body: Body) -> Result<Answer, Refusal> {
-    if !said::is_name(name.as_str()) {
+    if !validation::is_name(name.as_str()) {
         return Err(Refusal::field("name", "it is too long"));
     }
     let meant = Which::Name(name.as_str());
@@ -260,7 +266,7 @@ async fn store(
     };
     let wanted = Wanted {
         name,
-        kind: said::text(fields, "type")?,
+        kind: validation::text(fields, "type")?,
         entities: members("member_entity_ids")?,
         groups: members("member_group_ids")?,
     };

@@ -11,7 +11,7 @@ use super::{
     },
     entities,
     entity::{By, audit_alias},
-    groups, said,
+    groups, validation,
 };
 use conclave_api::Answer;
 use conclave_cluster::model::Action;
@@ -74,7 +74,7 @@ enum Known {
 
 impl Known {
     fn read(fields: &Fields) -> Result<Self, Refusal> {
-        let text = |name| said::text(fields, name);
+        let text = |name| validation::text(fields, name);
         let (id, name, alias_id) = (text("id")?, text("name")?, text("alias_id")?);
         let (alias_name, accessor) = (text("alias_name")?, text("alias_mount_accessor")?);
         match (id, name, alias_id, alias_name, accessor) {

@@ -12,7 +12,7 @@ use super::{
     },
     entities::replace_members,
     entity::{Alias, By, Entity, drafted, replace},
-    said,
+    validation,
 };
 use conclave_api::Answer;
 use conclave_catalog::registry::Draft;
@@ -51,7 +51,7 @@ const MERGED_MAX: usize = 16;
 
 async fn merge(call: Call, body: Body) -> Result<Answer, Refusal> {
     let fields = Fields::read(&body)?;
-    let to = said::text(&fields, "to_entity_id")?;
+    let to = validation::text(&fields, "to_entity_id")?;
     let from = fields.strings("from_entity_ids")?.unwrap_or_default();
     let keep = fields.strings(KEEP)?.unwrap_or_default();
     let to = to.ok_or_else(|| invalid("missing entity id to merge to"))?;

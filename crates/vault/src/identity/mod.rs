@@ -13,25 +13,25 @@
 //!
 //! It follows OpenBao 2.6.2, without the OIDC provider and MFA.
 
+mod alias_cleanup;
 mod aliases;
 mod common;
 mod entities;
 mod entity;
-mod forget;
 mod group;
 mod group_aliases;
 mod groups;
-mod holder;
 mod login;
 mod lookup;
 mod merge;
-mod said;
-mod shown;
+mod token_entity;
+mod validation;
+mod views;
 
+pub use alias_cleanup::alias_clean_up;
 pub use entity::{audit_alias, count as count_entities};
-pub use forget::alias_clean_up;
-pub(crate) use holder::{Known, policies_of};
 pub(crate) use login::{Met, entity};
+pub(crate) use token_entity::{Known, policies_of};
 
 use crate::{backend::Backend, routes::At};
 use conclave_service::mounts::Engine;

@@ -3,10 +3,10 @@
 use super::{LoggedIn, TokenParameters};
 use crate::{
     address::Address,
-    belonging::token_names,
     envelope,
     errors::{Refusal, invalid},
     identity::{self, Met},
+    token_namespace::token_names,
     tokens::{Auth, MountTtls, Terms, cleaned_policies, identity_policies},
 };
 use conclave_api::{Answer, Edge};

@@ -14,13 +14,13 @@
 
 mod issue;
 pub mod lockout;
+pub mod login_preconditions;
 pub mod method_roles;
 pub mod names;
 pub mod networks;
 mod parameters;
 pub mod records;
 mod renewal;
-pub mod standing;
 
 pub use issue::{issue, refused};
 pub use parameters::{Former, TokenParameters};

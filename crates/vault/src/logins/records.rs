@@ -8,8 +8,9 @@ use super::{
         errors::Refusal,
         listing::{self, LISTED_MAX},
     },
+    login_preconditions,
     names::record,
-    standing, within_change,
+    within_change,
 };
 use conclave_api::{Answer, Edge};
 use conclave_catalog::registry::Record;
@@ -38,7 +39,7 @@ pub fn is_there<'a, R: Record>(
             _ => name.to_lowercase(),
         };
         let record = format!("{}/{name}", mounted.mount.accessor);
-        let found = standing::find_now::<R>(edge, &way.namespace.home, record, deadline);
+        let found = login_preconditions::find_now::<R>(edge, &way.namespace.home, record, deadline);
         Ok(found.await?.is_some())
     })
 }

@@ -1,7 +1,7 @@
 //! Checks a token's user or role when the token is renewed. It may have been changed or deleted since the
 //! login.
 
-use super::{TokenParameters, issue::policies, standing};
+use super::{TokenParameters, issue::policies, login_preconditions};
 use crate::{backend::Backends, tokens::Terms};
 use conclave_api::Edge;
 use conclave_catalog::registry::Record;
@@ -37,7 +37,7 @@ impl<'a> Renewal<'a> {
     pub fn parameters_of<R: Record>(self, parameters: fn(&R) -> &TokenParameters) -> RenewalFuture<'a> {
         Box::pin(async move {
             let name = format!("{}/{}", self.role.accessor, self.role.name);
-            let found = standing::find_now::<R>(self.edge, self.home, name, self.deadline).await?;
+            let found = login_preconditions::find_now::<R>(self.edge, self.home, name, self.deadline).await?;
             Ok(found.map(|found| parameters(&found.record).clone()))
         })
     }

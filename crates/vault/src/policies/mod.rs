@@ -1,13 +1,13 @@
 //! The routes for ACL policies, at `sys/policies/acl` and at the legacy path `sys/policy`. A policy's text
 //! reads back exactly as it was written.
 
-mod rights;
 mod stored;
-mod wanted;
+mod token_acl;
+mod write_request;
 
-pub use rights::rights;
 pub use stored::{ROOT, missing, present_ms};
-pub use wanted::plain;
+pub use token_acl::acl_for_token;
+pub use write_request::plain;
 
 use crate::{
     body::Body,
@@ -27,7 +27,7 @@ use conclave_vault_policy::Policy;
 use serde::Serialize;
 use std::sync::Arc;
 use stored::{DEFAULT, Kept, RESPONSE_WRAPPING, Stored};
-use wanted::Wanted;
+use write_request::Wanted;
 
 /// The routes, which the `sys/` backend serves.
 pub fn routes() -> Vec<(&'static str, At)> {
@@ -47,7 +47,7 @@ pub fn routes() -> Vec<(&'static str, At)> {
                 .write(Put, write)
                 .patch(Put, patch)
                 .delete(Delete, delete)
-                .fields(&wanted::FIELDS),
+                .fields(&write_request::FIELDS),
         ),
         ("/sys/policy", formerly_all()),
         ("/sys/policy/", formerly_all()),
@@ -58,7 +58,7 @@ pub fn routes() -> Vec<(&'static str, At)> {
                 .list(List, list_from_as_before)
                 .write(Put, write_as_before)
                 .delete(Delete, delete)
-                .fields(&wanted::FIELDS),
+                .fields(&write_request::FIELDS),
         ),
     ]
 }
@@ -117,7 +117,7 @@ pub(super) async fn patch(call: Call, path: Rest, body: Body) -> Result<Answer, 
     let wanted = Wanted::read(&fields, fields.string("policy")?)?;
     let make = |present: Option<&Kept>| wanted.patched(present.ok_or(OperationError::NotFound)?);
     store(&call, &name, &make).await?;
-    warnings.extend(fields.unknown(&wanted::KNOWN));
+    warnings.extend(fields.unknown(&write_request::KNOWN));
     Ok(envelope::done(&call.caller, &warnings))
 }
 
@@ -194,7 +194,7 @@ impl Route {
         store(call, &name, &|present| wanted.made(present)).await?;
         // Clients expect a 204, so unknown fields are reported only if there are other warnings.
         if !warnings.is_empty() {
-            warnings.extend(fields.unknown(&wanted::KNOWN));
+            warnings.extend(fields.unknown(&write_request::KNOWN));
         }
         Ok(envelope::done(&call.caller, &warnings))
     }

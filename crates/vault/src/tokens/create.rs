@@ -6,19 +6,19 @@ use super::{
     new_token::{self, FIELDS, Way, new_token},
     role::TokenRole,
     roles,
-    token::{Auth, identity_policies},
+    views::{Auth, identity_policies},
 };
 use crate::{
-    belonging::token_names,
     body::Body,
     call::Call,
     envelope,
     errors::{Refusal, invalid},
     fields::Fields,
     identity::{self, Met},
-    logins::standing,
+    logins::login_preconditions,
     paths::Rest,
     policies as registered,
+    token_namespace::token_names,
 };
 use conclave_api::Answer;
 use conclave_cluster::model::Action;
@@ -40,7 +40,8 @@ pub(crate) async fn orphan(call: Call, body: Body) -> Result<Answer, Refusal> {
 pub(crate) async fn by_role(call: Call, name: Rest, body: Body) -> Result<Answer, Refusal> {
     new_token::check(&Fields::read(&body)?)?;
     let record = roles::record(&call.address, &name)?;
-    let role = standing::find_now::<TokenRole>(&call.edge, call.home(), record, call.deadline()).await?;
+    let role =
+        login_preconditions::find_now::<TokenRole>(&call.edge, call.home(), record, call.deadline()).await?;
     let role = role
         .ok_or_else(|| invalid(format!("unknown role {}", name.as_str())))?
         .record;

@@ -15,7 +15,7 @@
 mod any_token;
 pub(super) mod create;
 mod lifetime;
-pub(super) mod look;
+pub(super) mod lookup;
 mod mount_ttls;
 mod named;
 mod new_token;
@@ -24,13 +24,13 @@ pub(super) mod renew;
 pub(super) mod revoke;
 mod role;
 mod roles;
-mod token;
+mod views;
 
 pub use any_token::{AnyToken, revoke_lease};
 pub use lifetime::Terms;
 pub use mount_ttls::{MAX as MAX_TTL, MountTtls};
 pub(super) use policies::cleaned as cleaned_policies;
-pub(super) use token::{Auth, identity_policies};
+pub(super) use views::{Auth, identity_policies};
 
 use crate::{
     backend::{AuthMethod, Backend},
@@ -65,7 +65,7 @@ fn routes() -> Vec<(&'static str, At)> {
     const INCREMENT: Field = field("increment", Kind::Duration, "How long it is to live from now on.");
     let accessors = || {
         At::new("The accessors of all tokens.")
-            .list(List, look::accessors)
+            .list(List, lookup::accessors)
             .on(routes::Terms::WANTS_SUDO)
     };
     vec![
@@ -100,28 +100,28 @@ fn routes() -> Vec<(&'static str, At)> {
         ),
         (
             "/token/tidy",
-            At::new("Nothing: tokens that ended go by themselves.").write(Info, look::tidy),
+            At::new("Nothing: tokens that ended go by themselves.").write(Info, lookup::tidy),
         ),
         (
             "/token/lookup-self",
             At::new("What is said of the own token.")
-                .read(Info, look::own)
-                .write(Info, look::own)
+                .read(Info, lookup::own)
+                .write(Info, lookup::own)
                 .fields(&[OWN_TOKEN])
                 .on(routes::Terms::UNRECORDED),
         ),
         (
             "/token/lookup",
             At::new("What is said of a token.")
-                .read(Info, look::by_query)
-                .write(Info, look::by_token)
+                .read(Info, lookup::by_query)
+                .write(Info, lookup::by_token)
                 .fields(&[TOKEN])
                 .on(routes::Terms::UNRECORDED),
         ),
         (
             "/token/lookup-accessor",
             At::new("What is said of a token that is known by its accessor.")
-                .write(Info, look::by_accessor)
+                .write(Info, lookup::by_accessor)
                 .fields(&[ACCESSOR]),
         ),
         ("/token/accessors", accessors()),

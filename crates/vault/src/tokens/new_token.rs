@@ -3,9 +3,9 @@
 use super::{
     super::{
         address::Address,
+        authorize::Bearer,
         errors::{Refusal, invalid},
         fields::Fields,
-        judge::Bearer,
         routes::{Field, Kind, field},
     },
     MountTtls,

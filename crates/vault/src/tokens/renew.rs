@@ -3,15 +3,15 @@
 use super::{
     MountTtls, Terms,
     named::{find, required},
-    token::{Auth, identity_policies},
+    views::{Auth, identity_policies},
 };
 use crate::{
+    authenticate,
     body::Body,
     call::Call,
     envelope,
     errors::{Refusal, invalid},
     fields::Fields,
-    holder,
     logins::{Renewal, renewed_by},
 };
 use conclave_api::Answer;
@@ -25,7 +25,7 @@ use hyper::HeaderMap;
 use std::time::Duration;
 
 pub(crate) async fn own(call: Call, headers: HeaderMap, body: Body) -> Result<Answer, Refusal> {
-    let presented = holder::token(&headers).unwrap_or_default();
+    let presented = authenticate::token(&headers).unwrap_or_default();
     let presented = str::from_utf8(presented).unwrap_or_default();
     let fields = Fields::read(&body)?;
     // The root token of a development cluster does not expire.

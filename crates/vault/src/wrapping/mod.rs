@@ -8,12 +8,12 @@
 //! | `wrap` | replaces a response with a wrapping token |
 //! | `unwrap` | looks up, unwraps and rewraps |
 
-mod kept;
+mod record;
 mod stored;
 mod unwrap;
 mod wrap;
 
-pub(super) use kept::Wrapped;
+pub(super) use record::Wrapped;
 pub use stored::{describe, find_in, scan};
 pub use wrap::{Wrap, wanted};
 

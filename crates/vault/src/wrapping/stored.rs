@@ -1,7 +1,7 @@
 //! Finds wrapped responses for administrators. All are stored in the root namespace, and each is a child of its own
 //! namespace's anchor.
 
-use super::kept::Wrapped;
+use super::record::Wrapped;
 use conclave_api::Edge;
 use conclave_service::{
     leases::{By, Indexed, Lease, PathScan, Token},

@@ -2,16 +2,17 @@
 
 use super::{
     PREFIX,
-    kept::Wrapped,
+    record::Wrapped,
     wrap::{self, IsWrapped},
 };
 use crate::{
+    authenticate,
     body::Body,
     call::{Call, PublicCall},
     envelope,
     errors::{Refusal, invalid},
     fields::Fields,
-    holder, query, times,
+    query, times,
 };
 use axum::response::{IntoResponse, Response};
 use conclave_api::{Answer, Edge};
@@ -114,7 +115,7 @@ fn presented(headers: &HeaderMap, body: &Body) -> Result<Zeroizing<Vec<u8>>, Ref
     let token = match &named {
         Some(token) if token.is_empty() => return Err(invalid("empty token in request body")),
         Some(token) => token.as_bytes(),
-        None => holder::token(headers).ok_or_else(|| invalid("missing \"token\" value in input"))?,
+        None => authenticate::token(headers).ok_or_else(|| invalid("missing \"token\" value in input"))?,
     };
     Ok(Zeroizing::new(token.to_vec()))
 }

@@ -1,14 +1,14 @@
 //! Stores a response and replaces it with a wrapping token.
 
-use super::{PREFIX, kept::Wrapped};
+use super::{PREFIX, record::Wrapped};
 use crate::{
     address::{Address, Way},
+    authenticate::Holder,
     body::Body,
     call::Call,
     envelope,
     errors::{Refusal, invalid},
     fields::{self, FieldSource},
-    holder::Holder,
     times,
     tokens::MAX_TTL,
 };

@@ -3,18 +3,18 @@
 
 use super::{
     super::{
+        authenticate,
         body::Body,
         call::Call,
         envelope,
         errors::{Refusal, invalid},
         fields::Fields,
-        holder,
         listing::{self, LISTED_MAX},
         query, wrapping,
     },
     AnyToken,
     named::{named, required},
-    token::{Shown, identity_policies},
+    views::{Shown, identity_policies},
 };
 use conclave_api::Answer;
 use conclave_service::{
@@ -26,7 +26,7 @@ use zeroize::Zeroizing;
 
 /// `lookup-self`.
 pub(crate) async fn own(call: Call, headers: HeaderMap) -> Result<Answer, Refusal> {
-    let presented = holder::token(&headers).unwrap_or_default();
+    let presented = authenticate::token(&headers).unwrap_or_default();
     let presented = str::from_utf8(presented).unwrap_or_default();
     show(
         &call,
@@ -58,7 +58,7 @@ async fn look_up(
         return own(call, headers).await;
     };
     let (edge, caller, address) = (&call.edge, &call.caller, &call.address);
-    if holder::is_of_development(edge, &call.arrival, &token) {
+    if authenticate::is_of_development(edge, &call.arrival, &token) {
         return show(&call, None, &Namespace::root(), &token).await;
     }
     let found = AnyToken::find(edge, address, By::Bearer(token.as_bytes())).await?;

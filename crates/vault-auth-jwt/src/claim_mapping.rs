@@ -10,7 +10,7 @@ use serde_json::Value;
 use std::collections::BTreeMap;
 
 /// Builds the login's identity. `more` is additional token metadata.
-pub(super) fn who(
+pub(super) fn map_claims(
     name: &str,
     role: &Role,
     claims: &Claims,

@@ -133,7 +133,7 @@ impl Bearer {
 
 /// Authorizes a request, and spends one use of a limited-use token. `held` is `None` if the caller needs no
 /// policy.
-pub(super) async fn judge(
+pub(super) async fn authorize(
     edge: &Arc<Edge>,
     caller: &mut Caller,
     parts: &mut Parts,
@@ -366,7 +366,7 @@ impl PolicyJudge {
         };
         let is_ruled = |held: &&Held| !held.token.content.is_root();
         if let Some(Held { token, namespace }) = self.held.as_ref().filter(is_ruled) {
-            let rights = policies::rights(&self.edge, namespace, &token.content, by, deadline);
+            let rights = policies::acl_for_token(&self.edge, namespace, &token.content, by, deadline);
             let (acl, unchanged) = rights.await?;
             decision.permission = self.allowed(&acl, deadline).await?;
             decision.acl = Some(acl);

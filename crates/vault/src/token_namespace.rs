@@ -3,7 +3,7 @@
 //! Outside the root namespace, a token or lease ID ends in its namespace's ID. As in OpenBao, a request about
 //! one is authorized and executed in that namespace, whichever namespace it was sent to.
 
-use super::{address::Way, body::Body, errors::Refusal, fields::Fields, judge::Held, lease_id};
+use super::{address::Way, authorize::Held, body::Body, errors::Refusal, fields::Fields, lease_id};
 use conclave_api::Edge;
 use conclave_service::{
     leases::{Names, Token},

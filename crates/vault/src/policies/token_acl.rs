@@ -23,7 +23,7 @@ const TEMPLATE_GROWTH: usize = 16;
 
 /// Returns a token's ACL, and preconditions on the records that it was built from. The caller must handle
 /// `root` itself.
-pub async fn rights(
+pub async fn acl_for_token(
     edge: &Edge,
     namespace: &Namespace,
     token: &Token,

@@ -3,7 +3,7 @@
 //! An operator must upload them, because nodes fetch none. A CRL stays in effect after its `nextUpdate`,
 //! until it is replaced or deleted.
 
-use super::beside::Beside;
+use super::mount_record::Beside;
 use conclave_api::{Answer, Edge};
 use conclave_catalog::registry::Record;
 use conclave_cluster::model::Action;

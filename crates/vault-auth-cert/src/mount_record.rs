@@ -7,7 +7,7 @@ use conclave_cluster::command::Precondition;
 use conclave_identity::{Basis, By, Judge, Judgement, Unjudged};
 use conclave_service::operations::OperationError;
 use conclave_types::name::NamespacePath;
-use conclave_vault::logins::standing::unjudged;
+use conclave_vault::logins::login_preconditions::unjudged;
 use futures::future::BoxFuture;
 use std::sync::Arc;
 use tokio::time::Instant;

@@ -5,9 +5,9 @@
 
 use super::{
     address::Way,
+    authenticate::Holder,
+    authorize::{Asked, Bearer},
     errors::Refusal,
-    holder::Holder,
-    judge::{Asked, Bearer},
     wrapping,
 };
 use conclave_api::{Edge, admission::NotAdmitted, keyed};

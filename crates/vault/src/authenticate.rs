@@ -5,10 +5,10 @@
 
 use super::{
     address::Way,
-    belonging,
+    api_key,
+    authorize::{self, Asked, Held},
     errors::Refusal,
-    judge::{self, Asked, Held},
-    keyed,
+    token_namespace,
 };
 use conclave_api::{self as api, Edge, admission, guesses};
 use conclave_identity::{Identity, Unidentified};
@@ -40,7 +40,7 @@ const TOKEN: &str = "x-vault-token";
 pub(super) async fn let_in(edge: &Arc<Edge>, parts: &mut Parts, asked: Asked) -> Result<(), Refusal> {
     if let Some(key) = token(&parts.headers).filter(|token| api::keyed::is_one(token)) {
         let key = Zeroizing::new(key.to_vec());
-        return Box::pin(keyed::let_in(edge, parts, &key, asked)).await;
+        return Box::pin(api_key::let_in(edge, parts, &key, asked)).await;
     }
     let deadline = edge.deadline();
     let way = Way::of(&parts.extensions).clone();
@@ -55,9 +55,9 @@ pub(super) async fn let_in(edge: &Arc<Edge>, parts: &mut Parts, asked: Asked) ->
     let account = held.as_ref().map(|held| named(held.token.account()));
     let mut caller =
         admission::admit_on_account(edge, parts, Ok(identified), account, Dialect::Vault, asked.action)?;
-    let way = belonging::way(edge, parts, way, held.as_ref()).await?;
+    let way = token_namespace::way(edge, parts, way, held.as_ref()).await?;
     caller.asked = Some(asked_by(held.as_ref(), &way, asked));
-    let bearer = judge::judge(edge, &mut caller, parts, way, held, asked).await?;
+    let bearer = authorize::authorize(edge, &mut caller, parts, way, held, asked).await?;
     parts.extensions.insert(bearer);
     parts.extensions.insert(Holder(caller));
     Ok(())
@@ -68,7 +68,7 @@ pub(super) async fn let_anybody_in(edge: &Arc<Edge>, parts: &mut Parts, asked: A
     let way = Way::of(&parts.extensions).clone();
     let mut caller = admission::admit_anybody(edge, parts, Dialect::Vault, asked.action)?;
     caller.asked = Some(way.asked(asked.operation, &[], None));
-    judge::judge(edge, &mut caller, parts, way, None, asked).await?;
+    authorize::authorize(edge, &mut caller, parts, way, None, asked).await?;
     parts.extensions.insert(Holder(caller));
     Ok(())
 }
@@ -94,7 +94,7 @@ pub(super) async fn let_share_holder_in(
         admission::admit_on_account(edge, parts, Ok(identity), account, Dialect::Vault, asked.action);
     let mut caller = caller?;
     caller.asked = Some(asked_by(held.as_ref(), &way, asked));
-    judge::judge(edge, &mut caller, parts, way, None, asked).await?;
+    authorize::authorize(edge, &mut caller, parts, way, None, asked).await?;
     parts.extensions.insert(Holder(caller));
     Ok(())
 }
@@ -133,7 +133,7 @@ async fn identify(edge: &Edge, parts: &Parts, way: &Way, deadline: Instant) -> R
     let from = connection.remote.ip();
     guesses::allow_lookup(edge, presented, from, deadline).await?;
     let on_the_way: Vec<&Namespace> = way.above.iter().chain([&way.namespace]).collect();
-    let elsewhere = belonging::elsewhere(edge, &on_the_way, presented, from, deadline).await?;
+    let elsewhere = token_namespace::elsewhere(edge, &on_the_way, presented, from, deadline).await?;
     let namespaces: Vec<&Namespace> = on_the_way.iter().copied().chain(&elsewhere).collect();
     let homes: Vec<&NamespacePath> = namespaces.iter().map(|namespace| &namespace.home).collect();
     let found = edge
