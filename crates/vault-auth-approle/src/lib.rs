@@ -28,14 +28,14 @@ use conclave_vault::{
     errors::{Refusal, invalid},
     fields::Fields,
     logins::{
-        LoggedIn, issue, login_field,
-        login_preconditions::{self, Presented},
-        names, networks, refused,
+        AuthResult, issue, login_field,
+        login_preconditions::{self, PresentedLease},
+        names, networks, reject_login,
     },
-    routes::{At, Kind, Terms, field},
+    routes::{At, Kind, RouteOptions, field},
 };
 use futures::future::BoxFuture;
-use role::{Role, RoleOfId};
+use role::{Role, RoleIdIndex};
 use secret_id::SecretId;
 use std::net::IpAddr;
 use tokio::time::Instant;
@@ -60,7 +60,7 @@ fn routes() -> Vec<(&'static str, At)> {
                     field("role_id", Kind::Text, "The role's id."),
                     field("secret_id", Kind::Text, "A secret-id of the role."),
                 ])
-                .on(Terms::LOGIN),
+                .with_options(RouteOptions::LOGIN),
         ),
         (
             "/approle/tidy/secret-id",
@@ -79,11 +79,14 @@ async fn login(call: PublicCall, body: Body) -> Result<Answer, Refusal> {
         ..
     } = call;
     let fields = Fields::read(&body)?;
-    let said = |name| {
-        let said = fields.string(name)?.unwrap_or_default();
-        Ok::<_, Refusal>(credential::trim(&said).to_owned())
+    let supplied = |name| {
+        let supplied = fields.string(name)?.unwrap_or_default();
+        Ok::<_, Refusal>(credential::trim(&supplied).to_owned())
     };
-    let (role_id, secret_id) = (said("role_id")?, zeroize::Zeroizing::new(said("secret_id")?));
+    let (role_id, secret_id) = (
+        supplied("role_id")?,
+        zeroize::Zeroizing::new(supplied("secret_id")?),
+    );
     if role_id.is_empty() {
         return Err(invalid("missing role_id"));
     }
@@ -91,43 +94,43 @@ async fn login(call: PublicCall, body: Body) -> Result<Answer, Refusal> {
     let unknown = || invalid("invalid role or secret ID");
     let Some((role_name, mut role)) = role_of(&edge, &address, &role_id, deadline).await? else {
         // The submitted role ID is not audited: it may be a secret ID that was sent by mistake.
-        return Err(refused(&edge, &caller, &address, "an unknown role", unknown()).await);
+        return Err(reject_login(&edge, &caller, &address, "an unknown role", unknown()).await);
     };
     let mut presented = None;
     if role.record.binds_secret_id {
         if secret_id.is_empty() {
             return Err(invalid("missing secret_id"));
         }
-        let shelf = role.record.shelf(home);
-        let shelf = shelf.map_err(|error| OperationError::Invalid(error.to_string()))?;
+        let storage_path = role.record.storage_path(home);
+        let storage_path = storage_path.map_err(|error| OperationError::Invalid(error.to_string()))?;
         let bearer = role.record.bearer(&secret_id);
         let found = edge
             .leases
-            .presented::<SecretId>(&shelf, bearer.as_bytes(), from, deadline);
+            .presented::<SecretId>(&storage_path, bearer.as_bytes(), from, deadline);
         presented = found.await?;
         if presented.is_none() {
-            return Err(refused(&edge, &caller, &address, &role_name, unknown()).await);
+            return Err(reject_login(&edge, &caller, &address, &role_name, unknown()).await);
         }
     }
     if check_source(&role.record, presented.as_ref(), from).is_err() {
         // This node's copy of the role may be stale, so check again after a read barrier.
         let name = names::record(&address, &role_name);
         let present = login_preconditions::find_now::<Role>(&edge, home, name, deadline).await?;
-        let is_the_same = |present: &login_preconditions::Found<Role>| {
+        let is_the_same = |present: &login_preconditions::LoginRecord<Role>| {
             let present = &present.record;
             present.key == role.record.key && (presented.is_some() || !present.binds_secret_id)
         };
         let Some(present) = present.filter(is_the_same) else {
-            return Err(refused(&edge, &caller, &address, &role_name, unknown()).await);
+            return Err(reject_login(&edge, &caller, &address, &role_name, unknown()).await);
         };
         role = present;
         if let Err(refusal) = check_source(&role.record, presented.as_ref(), from) {
-            return Err(refused(&edge, &caller, &address, &role_name, refusal).await);
+            return Err(reject_login(&edge, &caller, &address, &role_name, refusal).await);
         }
     }
     let who = logged_in(role_name.clone(), &role.record, presented.as_ref());
     // A limited-use secret ID spends its use in the same command that creates the token.
-    let presented = presented.map(|secret_id| Presented {
+    let presented = presented.map(|secret_id| PresentedLease {
         lease: secret_id.id,
         is_counted: secret_id.uses_left.is_some(),
     });
@@ -145,9 +148,9 @@ async fn role_of(
     address: &Address,
     role_id: &str,
     deadline: Instant,
-) -> Result<Option<(String, login_preconditions::Found<Role>)>, OperationError> {
+) -> Result<Option<(String, login_preconditions::LoginRecord<Role>)>, OperationError> {
     let (home, id) = (address.home(), names::record(address, role_id));
-    let Some(of_id) = login_preconditions::find::<RoleOfId>(edge, home, id, deadline).await? else {
+    let Some(of_id) = login_preconditions::find::<RoleIdIndex>(edge, home, id, deadline).await? else {
         return Ok(None);
     };
     let name = of_id.record.role.clone();
@@ -168,7 +171,7 @@ fn login_role<'a>(
         };
         let (id, registry) = (names::record(address, &role_id), edge.operations.registry());
         let seen = registry
-            .look::<RoleOfId>(address.home(), &id, edge.deadline())
+            .look::<RoleIdIndex>(address.home(), &id, edge.deadline())
             .await?;
         Ok(seen.record.map(|of_id| of_id.role.clone()))
     })
@@ -195,7 +198,7 @@ fn check_source(role: &Role, presented: Option<&Lease<SecretId>>, from: IpAddr) 
     }
 }
 
-fn logged_in(name: String, role: &Role, presented: Option<&Lease<SecretId>>) -> LoggedIn {
+fn logged_in(name: String, role: &Role, presented: Option<&Lease<SecretId>>) -> AuthResult {
     let mut parameters = role.parameters.clone();
     let mut metadata =
         presented.map_or_else(Default::default, |presented| presented.content.metadata.clone());
@@ -205,7 +208,7 @@ fn logged_in(name: String, role: &Role, presented: Option<&Lease<SecretId>>) -> 
             .bound_cidrs
             .clone_from(&secret_id.content.tokens_bound_to);
     }
-    LoggedIn {
+    AuthResult {
         alias: role.id.clone(),
         alias_metadata: metadata.clone(),
         role: name,

@@ -14,7 +14,7 @@ use conclave_vault::{
         codec::{Codec, Count, Flag, Millis},
         field, setting,
     },
-    logins::{Former, TokenParameters, networks},
+    logins::{DeprecatedField, TokenParameters, networks},
 };
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
@@ -46,7 +46,7 @@ pub(super) struct Role {
 
 /// An index record from a role ID to the role's name.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
-pub(super) struct RoleOfId {
+pub(super) struct RoleIdIndex {
     pub(super) role: String,
 }
 
@@ -63,7 +63,7 @@ impl Record for Role {
     }
 }
 
-impl Record for RoleOfId {
+impl Record for RoleIdIndex {
     const KIND: &'static str = "approle role-id";
     const ARE_MANY: bool = true;
 
@@ -83,7 +83,7 @@ impl Record for RoleOfId {
 }
 
 /// The deprecated token field names that AppRole accepts.
-const FORMER: [Former; 2] = [Former::Period, Former::Policies];
+const DEPRECATED_FIELDS: [DeprecatedField; 2] = [DeprecatedField::Period, DeprecatedField::Policies];
 
 const BIND_SECRET_ID: &str = "bind_secret_id";
 const BOUND_CIDRS: &str = "secret_id_bound_cidrs";
@@ -150,7 +150,7 @@ const SETTINGS: Table<Role> = Table::new(&[
 impl Role {
     /// The request fields.
     pub(super) fn fields() -> Vec<Field> {
-        [SETTINGS.fields(), TokenParameters::fields(&FORMER)].concat()
+        [SETTINGS.fields(), TokenParameters::fields(&DEPRECATED_FIELDS)].concat()
     }
 
     /// A role with default settings.
@@ -187,7 +187,7 @@ impl Role {
             return Err(Refusal::field(LOCAL, "it can only be said when the role is made"));
         }
         SETTINGS.update(self, fields)?;
-        self.parameters.update(fields, &FORMER)
+        self.parameters.update(fields, &DEPRECATED_FIELDS)
     }
 
     /// The role as a read returns it.
@@ -198,7 +198,7 @@ impl Role {
     }
 
     /// The storage path of the role's secret IDs. Each role has its own, so that they can be listed by role.
-    pub(super) fn shelf(&self, home: &NamespacePath) -> Result<NamespacePath, NameError> {
+    pub(super) fn storage_path(&self, home: &NamespacePath) -> Result<NamespacePath, NameError> {
         let key = &self.key;
         match home.as_str() {
             "" => NamespacePath::new(format!("approle~{key}")),
@@ -263,31 +263,31 @@ impl Codec for CidrList {
 }
 
 /// A setting of a role that also has a path of its own.
-pub(super) struct Part {
+pub(super) struct RoleSetting {
     pub(super) route: &'static str,
     /// The field names at that path: the current one, then any deprecated one.
     pub(super) names: &'static [&'static str],
     /// A request body that resets the setting to its default.
-    pub(super) unsaid: &'static str,
+    pub(super) default_body: &'static str,
     pub(super) about: &'static str,
 }
 
 const fn part(
     route: &'static str,
     names: &'static [&'static str],
-    unsaid: &'static str,
+    default_body: &'static str,
     about: &'static str,
-) -> Part {
-    Part {
+) -> RoleSetting {
+    RoleSetting {
         route,
         names,
-        unsaid,
+        default_body,
         about,
     }
 }
 
 /// The settings that can be read, written and reset at their own paths.
-pub(super) const PARTS: [Part; 11] = [
+pub(super) const ROLE_SETTINGS: [RoleSetting; 11] = [
     part(
         "/approle/role/{name}/policies",
         &["token_policies", "policies"],
@@ -356,11 +356,11 @@ pub(super) const PARTS: [Part; 11] = [
     ),
 ];
 
-impl Part {
+impl RoleSetting {
     /// Finds the setting by the last segment of a request's path.
     pub(super) fn of(path: &str) -> Result<&'static Self, Refusal> {
         let last = |path: &str| path.rsplit('/').next().map(str::to_owned);
-        let part = PARTS.iter().find(|part| last(part.route) == last(path));
+        let part = ROLE_SETTINGS.iter().find(|part| last(part.route) == last(path));
         part.ok_or(Refusal::UnsupportedPath)
     }
 
@@ -443,15 +443,15 @@ mod tests {
                 json!({"token_max_ttl": 60}),
             ),
         ] {
-            let part = Part::of(&format!("role/web/{path}")).unwrap();
+            let part = RoleSetting::of(&format!("role/web/{path}")).unwrap();
             let (before, mut role) = (role(), role());
             updated(&mut role, body).unwrap_or_else(|refusal| panic!("{path}: {refusal:?}"));
             assert_eq!(serde_json::to_value(part.shown(&role)).unwrap(), shown);
             assert!(!part.fields().is_empty(), "{path}");
-            updated(&mut role, part.unsaid).unwrap_or_else(|refusal| panic!("{path}: {refusal:?}"));
+            updated(&mut role, part.default_body).unwrap_or_else(|refusal| panic!("{path}: {refusal:?}"));
             assert!(role == before, "{path}");
         }
-        assert!(Part::of("role/web/other").is_err());
+        assert!(RoleSetting::of("role/web/other").is_err());
     }
 
     #[test]
@@ -473,10 +473,10 @@ mod tests {
             (ROLE_ID, &["\"\"", "{}", "\"a\\u0000\""]),
         ] {
             for value in values {
-                let refused = updated(&mut role(), &format!("{{{name:?}:{value}}}"));
+                let rejected = updated(&mut role(), &format!("{{{name:?}:{value}}}"));
                 assert!(
-                    matches!(refused, Err(Refusal::Field { name: named, .. }) if named == name),
-                    "{name}: {value}: {refused:?}"
+                    matches!(rejected, Err(Refusal::Field { name: named, .. }) if named == name),
+                    "{name}: {value}: {rejected:?}"
                 );
             }
         }

@@ -1,6 +1,6 @@
 //! The routes that create, read, update and delete AppRole roles and their individual settings.
 
-use super::role::{PARTS, Part, ROLE_ID, Role, RoleOfId};
+use super::role::{ROLE_ID, ROLE_SETTINGS, Role, RoleIdIndex, RoleSetting};
 use conclave_api::{Answer, Edge};
 use conclave_catalog::registry::{Planned, Record};
 use conclave_cluster::{
@@ -20,12 +20,12 @@ use conclave_vault::{
     errors::{Refusal, invalid},
     fields::Fields,
     logins::{
-        TokenParameters,
+        TokenParameters, into_operation_error,
         names::{self, named},
-        records, within_change,
+        records,
     },
     paths::Rest,
-    routes::{At, Kind, Terms, field},
+    routes::{At, Kind, RouteOptions, field},
 };
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -42,7 +42,7 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
                 .write(Put, write)
                 .delete(Delete, delete)
                 .fields(&Role::fields())
-                .on(Terms::making(records::is_there::<Role>)),
+                .with_options(RouteOptions::with_existence_check(records::exists::<Role>)),
         ),
         (
             "/approle/role/{name}/role-id",
@@ -56,14 +56,14 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
             At::new("Whether secret-ids stay in this cluster, as all do.").read(Info, read_local),
         ),
     ];
-    let of_part = |part: &Part| {
+    let of_part = |part: &RoleSetting| {
         At::new(part.about)
             .read(Info, read_part)
             .write(Put, write_part)
             .delete(Delete, delete_part)
             .fields(&part.fields())
     };
-    routes.extend(PARTS.iter().map(|part| (part.route, of_part(part))));
+    routes.extend(ROLE_SETTINGS.iter().map(|part| (part.route, of_part(part))));
     routes
 }
 
@@ -84,7 +84,7 @@ async fn read_local(call: Call, name: Rest) -> Result<Answer, Refusal> {
 }
 
 async fn read_part(call: Call, name: Rest) -> Result<Answer, Refusal> {
-    let part = Part::of(call.address.rest())?;
+    let part = RoleSetting::of(call.address.rest())?;
     let role = look(&call, &name).await?;
     Ok(envelope::answer(&call.caller, &part.shown(&role)))
 }
@@ -105,12 +105,12 @@ async fn write_id(call: Call, name: Rest, body: Body) -> Result<Answer, Refusal>
 }
 
 async fn write_part(call: Call, name: Rest, body: Body) -> Result<Answer, Refusal> {
-    let fields = only(&body, Part::of(call.address.rest())?.names)?;
+    let fields = only(&body, RoleSetting::of(call.address.rest())?.names)?;
     change(&call, &name, &fields, IfMissing::Refuse).await
 }
 
 async fn delete_part(call: Call, name: Rest) -> Result<Answer, Refusal> {
-    let fields = Fields::read(Part::of(call.address.rest())?.unsaid.as_bytes())?;
+    let fields = Fields::read(RoleSetting::of(call.address.rest())?.default_body.as_bytes())?;
     change(&call, &name, &fields, IfMissing::Leave).await
 }
 
@@ -122,8 +122,8 @@ async fn delete(call: Call, name: Rest) -> Result<Answer, Refusal> {
         let role = draft.get::<Role>(home, &name)?;
         draft.delete::<Role>(home, &name)?;
         let Some(role) = role else { return Ok(()) };
-        draft.delete::<RoleOfId>(home, &names::record(&call.address, &role.id))?;
-        if let Some(lease) = role.anchor.filter(|anchor| lives(&call.edge, *anchor)) {
+        draft.delete::<RoleIdIndex>(home, &names::record(&call.address, &role.id))?;
+        if let Some(lease) = role.anchor.filter(|anchor| is_valid_lease(&call.edge, *anchor)) {
             let release = false;
             draft.also(Planned {
                 action: Action::Revoke,
@@ -165,7 +165,7 @@ pub(super) async fn change(
             (None, IfMissing::Refuse) => return Err(OperationError::NotFound),
             (None, IfMissing::Leave) => return Ok(()),
         };
-        if role.anchor.is_none_or(|anchor| !lives(edge, anchor)) {
+        if role.anchor.is_none_or(|anchor| !is_valid_lease(edge, anchor)) {
             let (anchor, operation) = anchor(edge, address)?;
             draft.also(Planned {
                 action: Action::Grant,
@@ -175,18 +175,19 @@ pub(super) async fn change(
             });
             role.anchor = Some(anchor);
         }
-        role.update(fields, present.is_none()).map_err(within_change)?;
+        role.update(fields, present.is_none())
+            .map_err(into_operation_error)?;
         let former = present.as_ref().map(|present| &present.id);
         if former != Some(&role.id) {
             let id = names::record(address, &role.id);
-            if draft.get::<RoleOfId>(home, &id)?.is_some() {
+            if draft.get::<RoleIdIndex>(home, &id)?.is_some() {
                 return Err(OperationError::Invalid("role_id already in use".to_owned()));
             }
             if let Some(former) = former {
-                draft.delete::<RoleOfId>(home, &names::record(address, former))?;
+                draft.delete::<RoleIdIndex>(home, &names::record(address, former))?;
             }
             let role = role_name.clone();
-            draft.put(home, &id, &RoleOfId { role })?;
+            draft.put(home, &id, &RoleIdIndex { role })?;
         }
         Ok(draft.put(home, &name, &role)?)
     });
@@ -200,7 +201,7 @@ pub(super) async fn change(
 }
 
 /// Whether a lease is valid in this node's applied state. An unreadable one counts as invalid.
-pub(super) fn lives(edge: &Edge, lease: LeaseId) -> bool {
+pub(super) fn is_valid_lease(edge: &Edge, lease: LeaseId) -> bool {
     let view = edge.cluster.view();
     let found = view.lease(lease, view.time_ms());
     found.ok().flatten().is_some_and(|found| found.is_living)

@@ -75,7 +75,7 @@ pub(super) const FIELDS: [Field; 6] = [
 const METADATA_BYTES_MAX: usize = 16 * 1024;
 
 /// A request to generate a secret ID.
-pub(super) struct Said {
+pub(super) struct SecretIdRequest {
     metadata: BTreeMap<String, String>,
     bound_to: Vec<IpNet>,
     tokens_bound_to: Vec<IpNet>,
@@ -83,7 +83,7 @@ pub(super) struct Said {
     ttl_ms: Option<u64>,
 }
 
-impl Said {
+impl SecretIdRequest {
     pub(super) fn read(fields: &Fields) -> Result<Self, Refusal> {
         Ok(Self {
             metadata: metadata(&fields.string(METADATA)?.unwrap_or_default())?,
@@ -98,12 +98,12 @@ impl Said {
     /// unlimited.
     pub(super) fn within(self, role: &Role) -> Result<(SecretId, u32), Refusal> {
         let uses = self.uses.unwrap_or(role.secret_id_uses);
-        if is_more(uses.into(), role.secret_id_uses.into()) {
+        if exceeds(uses.into(), role.secret_id_uses.into()) {
             let reason = "num_uses cannot be higher than the role's secret_id_num_uses";
             return Err(Refusal::field(NUM_USES, reason));
         }
         let ttl_ms = self.ttl_ms.unwrap_or(role.secret_id_ttl_ms);
-        if is_more(ttl_ms, role.secret_id_ttl_ms) {
+        if exceeds(ttl_ms, role.secret_id_ttl_ms) {
             return Err(Refusal::field(
                 TTL,
                 "ttl cannot be longer than the role's secret_id_ttl",
@@ -133,8 +133,8 @@ impl Said {
 }
 
 /// Whether a requested value exceeds a limit, where 0 means unlimited.
-fn is_more(said: u64, allowed: u64) -> bool {
-    allowed > 0 && (said == 0 || said > allowed)
+fn exceeds(supplied: u64, allowed: u64) -> bool {
+    allowed > 0 && (supplied == 0 || supplied > allowed)
 }
 
 /// Parses metadata: a JSON object in a string, or pairs such as `a=b,c=d`. Either may be in base64.
@@ -174,7 +174,7 @@ fn metadata(text: &str) -> Result<BTreeMap<String, String>, Refusal> {
 
 /// A secret ID as a lookup returns it.
 #[derive(Serialize)]
-pub(super) struct Shown<'a> {
+pub(super) struct SecretIdView<'a> {
     cidr_list: Vec<String>,
     creation_time: String,
     expiration_time: String,
@@ -186,7 +186,7 @@ pub(super) struct Shown<'a> {
     token_bound_cidrs: Vec<String>,
 }
 
-impl<'a> Shown<'a> {
+impl<'a> SecretIdView<'a> {
     pub(super) fn new(secret_id: &'a Lease<SecretId>) -> Self {
         let shown = |networks: &[IpNet]| networks.iter().map(ToString::to_string).collect();
         let (content, made) = (&secret_id.content, times::time(secret_id.made_ms));
@@ -224,7 +224,7 @@ mod tests {
     use super::*;
 
     fn made(role: &Role, body: &str) -> Result<(SecretId, u32), Refusal> {
-        Said::read(&Fields::read(body.as_bytes())?)?.within(role)
+        SecretIdRequest::read(&Fields::read(body.as_bytes())?)?.within(role)
     }
 
     fn role(body: &str) -> Role {
@@ -257,10 +257,10 @@ mod tests {
             (METADATA, &["{}", "\"a\"", "\"a=\"", "\"[1]\""]),
         ] {
             for value in values {
-                let refused = made(&role, &format!("{{{name:?}:{value}}}")).map(drop);
+                let rejected = made(&role, &format!("{{{name:?}:{value}}}")).map(drop);
                 assert!(
-                    matches!(refused, Err(Refusal::Field { name: named, .. }) if named == name),
-                    "{name}: {value}: {refused:?}"
+                    matches!(rejected, Err(Refusal::Field { name: named, .. }) if named == name),
+                    "{name}: {value}: {rejected:?}"
                 );
             }
         }

@@ -2,8 +2,8 @@
 
 use super::{
     role::Role,
-    roles::{IfMissing, change, lives},
-    secret_id::{self, Said, SecretId, Shown},
+    roles::{IfMissing, change, is_valid_lease},
+    secret_id::{self, SecretId, SecretIdRequest, SecretIdView},
 };
 use conclave_api::Answer;
 use conclave_cluster::model::Action;
@@ -103,25 +103,28 @@ async fn grant(
     secret_id: Zeroizing<String>,
 ) -> Result<Answer, Refusal> {
     #[derive(Serialize)]
-    struct Made<'a> {
+    struct GeneratedSecretId<'a> {
         secret_id: &'a str,
         secret_id_accessor: &'a str,
         secret_id_num_uses: u32,
         secret_id_ttl: u64,
     }
-    let said = Said::read(fields)?;
-    let (mut role, mut shelf) = role(call, name).await?;
-    if role.anchor.is_none_or(|anchor| !lives(&call.edge, anchor)) {
+    let supplied = SecretIdRequest::read(fields)?;
+    let (mut role, mut storage_path) = role(call, name).await?;
+    if role
+        .anchor
+        .is_none_or(|anchor| !is_valid_lease(&call.edge, anchor))
+    {
         // The mount was disabled and restored, which revoked the role's anchor. Rewriting the role creates a
         // new one.
         let nothing = Fields::read(b"")?;
         change(call, name, &nothing, IfMissing::Refuse).await?;
-        (role, shelf) = self::role(call, name).await?;
+        (role, storage_path) = self::role(call, name).await?;
     }
     if !role.binds_secret_id {
         return Err(invalid("bind_secret_id is not set on the role"));
     }
-    let (mut content, uses) = said.within(&role)?;
+    let (mut content, uses) = supplied.within(&role)?;
     // As in Vault, the mount's limit shortens a TTL but does not give one to a secret ID that has none.
     let mount_max_ms = call
         .address
@@ -146,7 +149,14 @@ async fn grant(
         content,
     };
     let leases = &call.edge.leases;
-    let granting = leases.grant_as(&call.caller, Action::Grant, &shelf, names, new, call.deadline());
+    let granting = leases.grant_as(
+        &call.caller,
+        Action::Grant,
+        &storage_path,
+        names,
+        new,
+        call.deadline(),
+    );
     let granted = match granting.await {
         Err(OperationError::AlreadyExists) => {
             return Err(invalid(
@@ -155,7 +165,7 @@ async fn grant(
         }
         granted => granted?,
     };
-    let made = Made {
+    let made = GeneratedSecretId {
         secret_id: &secret_id,
         secret_id_accessor: &granted.lease.handle,
         secret_id_num_uses: uses,
@@ -169,14 +179,20 @@ async fn grant(
 }
 
 async fn list(call: Call, name: Rest) -> Result<Answer, Refusal> {
-    let (_, shelf) = role(&call, &name).await?;
-    listing::handles::<SecretId>(&call, &shelf).await
+    let (_, storage_path) = role(&call, &name).await?;
+    listing::handles::<SecretId>(&call, &storage_path).await
 }
 
 async fn look(call: Call, name: Rest, body: Body) -> Result<Answer, Refusal> {
     let secret_id = secret_id::chosen(&Fields::read(&body)?)?;
-    let (role, shelf) = role(&call, &name).await?;
-    match find(&call, &shelf, By::Bearer(role.bearer(&secret_id).as_bytes())).await? {
+    let (role, storage_path) = role(&call, &name).await?;
+    match find(
+        &call,
+        &storage_path,
+        By::Bearer(role.bearer(&secret_id).as_bytes()),
+    )
+    .await?
+    {
         Some(found) => show(&call, &found).await,
         None => {
             record_absence(&call, &name).await?;
@@ -187,8 +203,8 @@ async fn look(call: Call, name: Rest, body: Body) -> Result<Answer, Refusal> {
 
 async fn look_by_accessor(call: Call, name: Rest, body: Body) -> Result<Answer, Refusal> {
     let accessor = accessor(&body)?;
-    let (_, shelf) = role(&call, &name).await?;
-    match find(&call, &shelf, By::Handle(&accessor)).await? {
+    let (_, storage_path) = role(&call, &name).await?;
+    match find(&call, &storage_path, By::Handle(&accessor)).await? {
         Some(found) => show(&call, &found).await,
         None => {
             record_absence(&call, &name).await?;
@@ -199,8 +215,13 @@ async fn look_by_accessor(call: Call, name: Rest, body: Body) -> Result<Answer, 
 
 async fn destroy(call: Call, name: Rest, body: Body) -> Result<Answer, Refusal> {
     let secret_id = secret_id::chosen(&Fields::read(&body)?)?;
-    let (role, shelf) = role(&call, &name).await?;
-    let found = find(&call, &shelf, By::Bearer(role.bearer(&secret_id).as_bytes())).await?;
+    let (role, storage_path) = role(&call, &name).await?;
+    let found = find(
+        &call,
+        &storage_path,
+        By::Bearer(role.bearer(&secret_id).as_bytes()),
+    )
+    .await?;
     match found {
         Some(found) => revoke(&call, &found).await,
         None => Ok(envelope::done(&call.caller, &[])),
@@ -209,8 +230,8 @@ async fn destroy(call: Call, name: Rest, body: Body) -> Result<Answer, Refusal> 
 
 async fn destroy_by_accessor(call: Call, name: Rest, body: Body) -> Result<Answer, Refusal> {
     let accessor = accessor(&body)?;
-    let (_, shelf) = role(&call, &name).await?;
-    let found = find(&call, &shelf, By::Handle(&accessor)).await?;
+    let (_, storage_path) = role(&call, &name).await?;
+    let found = find(&call, &storage_path, By::Handle(&accessor)).await?;
     let found = found.ok_or_else(|| invalid("invalid secret id accessor"))?;
     revoke(&call, &found).await
 }
@@ -227,25 +248,33 @@ async fn role(call: &Call, name: &Rest) -> Result<(Arc<Role>, NamespacePath), Re
     let name = names::record(&call.address, &named(name)?);
     let role = login_preconditions::find_now::<Role>(&call.edge, call.home(), name, call.deadline()).await?;
     let role = role.ok_or(Refusal::UnsupportedPath)?.record;
-    let shelf = role.shelf(call.home());
-    let shelf = shelf.map_err(|error| OperationError::Invalid(error.to_string()))?;
-    Ok((role, shelf))
+    let storage_path = role.storage_path(call.home());
+    let storage_path = storage_path.map_err(|error| OperationError::Invalid(error.to_string()))?;
+    Ok((role, storage_path))
 }
 
-async fn find(call: &Call, shelf: &NamespacePath, by: By<'_>) -> Result<Option<Lease<SecretId>>, Refusal> {
-    Ok(call.edge.leases.find_now(shelf, by, call.deadline()).await?)
+async fn find(
+    call: &Call,
+    storage_path: &NamespacePath,
+    by: By<'_>,
+) -> Result<Option<Lease<SecretId>>, Refusal> {
+    Ok(call
+        .edge
+        .leases
+        .find_now(storage_path, by, call.deadline())
+        .await?)
 }
 
 /// Audits a lookup of a secret ID that does not exist, because that result is information too.
 async fn record_absence(call: &Call, name: &Rest) -> Result<(), Refusal> {
     let what = format!("a secret-id that {} does not have", name.as_str());
-    Ok(call.look(&what).await?)
+    Ok(call.audit_lookup(&what).await?)
 }
 
 async fn show(call: &Call, found: &Lease<SecretId>) -> Result<Answer, Refusal> {
     let (leases, deadline) = (&call.edge.leases, call.deadline());
     leases.record_look(&call.caller, found, deadline).await?;
-    Ok(envelope::answer(&call.caller, &Shown::new(found)))
+    Ok(envelope::answer(&call.caller, &SecretIdView::new(found)))
 }
 
 async fn revoke(call: &Call, found: &Lease<SecretId>) -> Result<Answer, Refusal> {

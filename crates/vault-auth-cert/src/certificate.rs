@@ -48,7 +48,7 @@ impl Certificate {
                 .filter_map(|name| text(name.attr_value()))
                 .collect(),
             organizational_units: texts(subject.iter_organizational_unit()).ok_or(UNREADABLE)?,
-            extensions: read.extensions().iter().map(in_words).collect(),
+            extensions: read.extensions().iter().map(oid_and_text).collect(),
             serial_number: read.serial.to_string(),
             fingerprint: Fingerprint::of(der).to_string(),
             ..Self::default()
@@ -108,7 +108,7 @@ impl Certificate {
 
     /// The token metadata for a login with this role, including the extensions with these OIDs.
     pub(super) fn metadata(&self, role: &str, extensions: &[String]) -> BTreeMap<String, String> {
-        let said = [
+        let supplied = [
             ("cert_name", role),
             ("common_name", &self.common_name),
             ("serial_number", &self.serial_number),
@@ -117,12 +117,12 @@ impl Certificate {
             (FINGERPRINT, &self.fingerprint),
         ];
         let extensions = extensions.iter().filter_map(|number| {
-            let said = self.extensions.get(number)?;
+            let supplied = self.extensions.get(number)?;
             // Policy templates use dots as separators.
-            Some((number.replace('.', "-"), said.clone()))
+            Some((number.replace('.', "-"), supplied.clone()))
         });
-        let said = said.map(|(name, said)| (name.to_owned(), said.to_owned()));
-        said.into_iter().chain(extensions).collect()
+        let supplied = supplied.map(|(name, supplied)| (name.to_owned(), supplied.to_owned()));
+        supplied.into_iter().chain(extensions).collect()
     }
 
     /// Whether a token with this metadata was issued for this certificate.
@@ -136,10 +136,10 @@ fn texts<'a, 'b: 'a>(names: impl Iterator<Item = &'a AttributeTypeAndValue<'b>>)
     names.map(|name| text(name.attr_value())).collect()
 }
 
-fn in_words(extension: &X509Extension<'_>) -> (String, String) {
+fn oid_and_text(extension: &X509Extension<'_>) -> (String, String) {
     let value = Any::from_der(extension.value).ok();
-    let said = value.and_then(|(_, value)| text(&value));
-    (extension.oid.to_id_string(), said.unwrap_or_default())
+    let supplied = value.and_then(|(_, value)| text(&value));
+    (extension.oid.to_id_string(), supplied.unwrap_or_default())
 }
 
 /// Decodes an ASN.1 string.
@@ -202,7 +202,7 @@ pub(super) mod tests {
     fn tokens_say_by_which_certificate_they_were_given() {
         let certificate = certificate();
         let allowed = ["1.2.3.4", "1.2.3.5", "1.2.3.6", "1.2.3.9"].map(str::to_owned);
-        let said = certificate.metadata("web", &allowed);
+        let supplied = certificate.metadata("web", &allowed);
         for (name, expected) in [
             ("cert_name", "web"),
             ("common_name", "web-1"),
@@ -211,11 +211,11 @@ pub(super) mod tests {
             ("1-2-3-5", ""),
             ("1-2-3-6", "ab"),
         ] {
-            assert_eq!(said[name], expected, "{name}");
+            assert_eq!(supplied[name], expected, "{name}");
         }
-        assert!(!said.contains_key("1-2-3-9") && certificate.made(&said));
+        assert!(!supplied.contains_key("1-2-3-9") && certificate.made(&supplied));
         assert!(
-            !super::tests::certificate().made(&said),
+            !super::tests::certificate().made(&supplied),
             "another of the same name"
         );
         assert!(!certificate.made(&BTreeMap::new()));

@@ -12,13 +12,13 @@ use rustls_pki_types::CertificateDer;
 use std::{convert::Infallible, sync::Arc};
 use tokio::time::Instant;
 
-const NONE_SHOWN: &str = "no client certificate found: the connection showed none. A client that chooses by the authorities \
+const NO_CERTIFICATE: &str = "no client certificate found: the connection showed none. A client that chooses by the authorities \
                           which a node names (Java's, a browser) needs `tls.api_asks_for_any_certificate` there";
 
 /// Extracts the certificate chain of a request's connection.
-pub(super) struct Shown(pub(super) Arc<ConnectionIdentity>);
+pub(super) struct ClientChain(pub(super) Arc<ConnectionIdentity>);
 
-impl<S: Sync> FromRequestParts<S> for Shown {
+impl<S: Sync> FromRequestParts<S> for ClientChain {
     type Rejection = Infallible;
 
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Infallible> {
@@ -26,7 +26,7 @@ impl<S: Sync> FromRequestParts<S> for Shown {
     }
 }
 
-impl Shown {
+impl ClientChain {
     /// The chain, starting with the client's own certificate. Empty if it presented none that can be used to
     /// log in.
     pub(super) fn chain(&self) -> &Arc<[CertificateDer<'static>]> {
@@ -39,7 +39,7 @@ impl Shown {
             let reason = format!("the client shows more than {CHAIN_MAX} certificates");
             return Err(invalid(reason));
         }
-        self.chain().first().ok_or_else(|| invalid(NONE_SHOWN))
+        self.chain().first().ok_or_else(|| invalid(NO_CERTIFICATE))
     }
 
     /// Whether the cluster has revoked the client's certificate, possibly after the handshake.

@@ -1,6 +1,6 @@
 //! `config`: the mount-wide settings of the certificate auth method.
 
-use super::mount_record::Beside;
+use super::mount_record::MountRecord;
 use conclave_api::{Answer, Edge};
 use conclave_catalog::registry::Record;
 use conclave_cluster::model::Action;
@@ -104,8 +104,8 @@ impl Config {
         home: &NamespacePath,
         accessor: &str,
         deadline: Instant,
-    ) -> Result<Beside<Self>, OperationError> {
-        Beside::look(edge, home, format!("{accessor}/{RECORD}"), deadline).await
+    ) -> Result<MountRecord<Self>, OperationError> {
+        MountRecord::look(edge, home, format!("{accessor}/{RECORD}"), deadline).await
     }
 
     fn parse_ocsp_cache_size(&mut self, fields: &Fields, name: &'static str) -> Result<(), Refusal> {
@@ -125,9 +125,12 @@ const RECORD: &str = "config";
 
 async fn read(call: Call) -> Result<Answer, Refusal> {
     let accessor = &call.address.mounted.mount.accessor;
-    call.look(&format!("{} {accessor}", Config::KIND)).await?;
+    call.audit_lookup(&format!("{} {accessor}", Config::KIND)).await?;
     let config = Config::of(&call.edge, call.home(), accessor, call.deadline()).await?;
-    Ok(envelope::answer(&call.caller, &SETTINGS.render(&config.said())))
+    Ok(envelope::answer(
+        &call.caller,
+        &SETTINGS.render(&config.record_or_default()),
+    ))
 }
 
 async fn write(call: Call, body: Body) -> Result<Answer, Refusal> {

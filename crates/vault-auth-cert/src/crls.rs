@@ -3,7 +3,7 @@
 //! An operator must upload them, because nodes fetch none. A CRL stays in effect after its `nextUpdate`,
 //! until it is replaced or deleted.
 
-use super::mount_record::Beside;
+use super::mount_record::MountRecord;
 use conclave_api::{Answer, Edge};
 use conclave_catalog::registry::Record;
 use conclave_cluster::model::Action;
@@ -19,8 +19,8 @@ use conclave_vault::{
     fields::Fields,
     listing,
     logins::{
+        into_operation_error,
         names::{named, record},
-        within_change,
     },
     paths::Rest,
     routes::{At, Field, Kind, field},
@@ -67,7 +67,7 @@ const FIELDS: [Field; 2] = [
 
 /// All CRLs of a mount, by name. They are one record, because every login checks all of them.
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
-pub(super) struct Lists(BTreeMap<String, List>);
+pub(super) struct Crls(BTreeMap<String, List>);
 
 /// The certificates that one CA revoked.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
@@ -83,7 +83,7 @@ const BYTES_MAX: usize = 1 << 20;
 /// The version of the stored encoding.
 const FORMAT: u8 = 1;
 
-impl Record for Lists {
+impl Record for Crls {
     const KIND: &'static str = "cert revocation lists";
     const ARE_MANY: bool = true;
 
@@ -97,15 +97,15 @@ impl Record for Lists {
     }
 }
 
-impl Lists {
+impl Crls {
     /// Reads a mount's CRLs.
     pub(super) async fn of(
         edge: &Edge,
         home: &NamespacePath,
         accessor: &str,
         deadline: Instant,
-    ) -> Result<Beside<Self>, OperationError> {
-        Beside::look(edge, home, format!("{accessor}/{RECORD}"), deadline).await
+    ) -> Result<MountRecord<Self>, OperationError> {
+        MountRecord::look(edge, home, format!("{accessor}/{RECORD}"), deadline).await
     }
 
     /// Whether any CRL lists this certificate.
@@ -182,8 +182,8 @@ async fn read(call: Call, name: Rest) -> Result<Answer, Refusal> {
 
 async fn write(call: Call, name: Rest, body: Body) -> Result<Answer, Refusal> {
     let (name, fields) = (named(&name)?, Fields::read(&body)?);
-    let said = |name| Ok::<_, Refusal>(fields.string(name)?.filter(|said| !said.is_empty()));
-    let new = match (said(CRL)?, said(URL)?) {
+    let supplied = |name| Ok::<_, Refusal>(fields.string(name)?.filter(|supplied| !supplied.is_empty()));
+    let new = match (supplied(CRL)?, supplied(URL)?) {
         (Some(list), _) => List::read(&list).map_err(|reason| Refusal::field(CRL, reason))?,
         (None, Some(_)) => {
             let reason =
@@ -217,27 +217,28 @@ async fn delete(call: Call, name: Rest) -> Result<Answer, Refusal> {
 }
 
 /// Audits the lookup and reads the CRLs.
-async fn look(call: &Call, which: &str) -> Result<Arc<Lists>, Refusal> {
+async fn look(call: &Call, which: &str) -> Result<Arc<Crls>, Refusal> {
     let accessor = &call.address.mounted.mount.accessor;
-    call.look(&format!("{} {accessor}: {which}", Lists::KIND)).await?;
-    let lists = Lists::of(&call.edge, call.home(), accessor, call.deadline()).await?;
-    Ok(lists.said())
+    call.audit_lookup(&format!("{} {accessor}: {which}", Crls::KIND))
+        .await?;
+    let lists = Crls::of(&call.edge, call.home(), accessor, call.deadline()).await?;
+    Ok(lists.record_or_default())
 }
 
 async fn change(
     call: &Call,
-    change: impl Fn(&mut Lists) -> Result<(), Refusal> + Send + Sync,
+    change: impl Fn(&mut Crls) -> Result<(), Refusal> + Send + Sync,
 ) -> Result<(), Refusal> {
     let name = record(&call.address, RECORD);
-    let change = |present: Result<Option<Arc<Lists>>, _>| {
+    let change = |present: Result<Option<Arc<Crls>>, _>| {
         // A corrupt record can be overwritten.
         let present = present.ok().flatten();
-        let mut lists = present.map(|lists| Lists::clone(&lists)).unwrap_or_default();
-        change(&mut lists).map_err(within_change)?;
+        let mut lists = present.map(|lists| Crls::clone(&lists)).unwrap_or_default();
+        change(&mut lists).map_err(into_operation_error)?;
         Ok(Some(lists).filter(|lists| !lists.0.is_empty()))
     };
     let (operations, deadline) = (&call.edge.operations, call.deadline());
-    let changing = operations.change_record::<Lists>(&call.caller, call.home(), &name, &change, deadline);
+    let changing = operations.change_record::<Crls>(&call.caller, call.home(), &name, &change, deadline);
     Ok(changing.await?)
 }
 
@@ -283,15 +284,15 @@ mod tests {
         let (ours, others) = (authority("ours"), authority("others"));
         let read = List::read(&list(&ours, 300)).unwrap();
         assert_eq!(read.shown(), json!({"serials": {"300": {}}}));
-        let lists = Lists([("a".to_owned(), read)].into());
-        assert!(Lists::read(&lists.write()).unwrap() == lists);
+        let lists = Crls([("a".to_owned(), read)].into());
+        assert!(Crls::read(&lists.write()).unwrap() == lists);
         for (by, serial, is_revoked) in [(&ours, 300, true), (&ours, 301, false), (&others, 300, false)] {
             let mut params = CertificateParams::default();
             params.serial_number = Some(SerialNumber::from(serial));
             let client = params.signed_by(&KeyPair::generate().unwrap(), by).unwrap();
             assert_eq!(lists.have(client.der()), is_revoked, "{serial}");
         }
-        assert!(!Lists::default().have(ours.der()));
+        assert!(!Crls::default().have(ours.der()));
         for wrong in [String::new(), ours.pem(), list(&ours, 1).repeat(2)] {
             assert!(List::read(&wrong).is_err(), "{wrong}");
         }

@@ -2,10 +2,10 @@
 
 use super::{
     certificate::Certificate,
-    client_chain::Shown,
+    client_chain::ClientChain,
     config::Config,
-    crls::Lists,
-    role::{NotLetIn, Role},
+    crls::Crls,
+    role::{CertificateRejection, Role},
 };
 use conclave_api::{Answer, Edge};
 use conclave_cluster::model::Action;
@@ -17,11 +17,11 @@ use conclave_vault::{
     errors::{Refusal, invalid},
     fields::Fields,
     logins::{
-        LoggedIn, issue,
-        login_preconditions::{self, Found},
-        names, networks, refused,
+        AuthResult, issue,
+        login_preconditions::{self, LoginRecord},
+        names, networks, reject_login,
     },
-    routes::{At, Kind, Terms, field},
+    routes::{At, Kind, RouteOptions, field},
 };
 use std::{collections::BTreeMap, sync::Arc};
 use tokio::time::Instant;
@@ -34,14 +34,14 @@ pub(super) fn route() -> (&'static str, At) {
             Kind::Text,
             "As which role; else as the first that lets them in.",
         )])
-        .on(Terms::LOGIN);
+        .with_options(RouteOptions::LOGIN);
     ("/cert/login", at)
 }
 
 /// The maximum number of roles that are tried if the login names none.
 const TRIED_MAX: usize = 1_000;
 
-async fn login(call: PublicCall, shown: Shown, body: Body) -> Result<Answer, Refusal> {
+async fn login(call: PublicCall, shown: ClientChain, body: Body) -> Result<Answer, Refusal> {
     let Call {
         edge,
         mut caller,
@@ -61,30 +61,30 @@ async fn login(call: PublicCall, shown: Shown, body: Body) -> Result<Answer, Ref
     let certificate = Certificate::read(shown.own()?).map_err(invalid)?;
     let alias = certificate.alias().map_err(invalid)?;
     let accessor = &address.mounted.mount.accessor;
-    let revoked = Lists::of(&edge, address.home(), accessor, deadline).await?;
+    let revoked = Crls::of(&edge, address.home(), accessor, deadline).await?;
     let config = Config::of(&edge, address.home(), accessor, deadline).await?;
     let attempt = Attempt {
         edge: &edge,
         address: &address,
         shown: &shown,
         certificate: Arc::new(certificate),
-        revoked: revoked.said(),
+        revoked: revoked.record_or_default(),
         deadline,
     };
     let who = name.clone().unwrap_or_else(|| alias.clone());
     let (name, role) = match attempt.role(name).await? {
         Ok(found) => found,
-        Err(why) => return Err(refused(&edge, &caller, &address, &who, why.into()).await),
+        Err(why) => return Err(reject_login(&edge, &caller, &address, &who, why.into()).await),
     };
     let parameters = role.record.parameters.clone();
     if !networks::include(&parameters.bound_cidrs, caller.remote.ip()) {
-        return Err(refused(&edge, &caller, &address, &name, OperationError::Denied.into()).await);
+        return Err(reject_login(&edge, &caller, &address, &name, OperationError::Denied.into()).await);
     }
     let extensions = &role.record.wanted.allowed_metadata_extensions;
     let metadata = attempt.certificate.metadata(&name, extensions);
-    let who = LoggedIn {
+    let who = AuthResult {
         alias,
-        alias_metadata: match config.said().has_alias_metadata {
+        alias_metadata: match config.record_or_default().has_alias_metadata {
             true => metadata.clone(),
             false => BTreeMap::new(),
         },
@@ -104,17 +104,20 @@ async fn login(call: PublicCall, shown: Shown, body: Body) -> Result<Answer, Ref
 struct Attempt<'a> {
     edge: &'a Edge,
     address: &'a Address,
-    shown: &'a Shown,
+    shown: &'a ClientChain,
     certificate: Arc<Certificate>,
-    revoked: Arc<Lists>,
+    revoked: Arc<Crls>,
     deadline: Instant,
 }
 
 impl Attempt<'_> {
     /// Returns the named role, or otherwise the first one, if it accepts the certificate.
-    async fn role(&self, name: Option<String>) -> Result<Result<(String, Found<Role>), NotLetIn>, Refusal> {
+    async fn role(
+        &self,
+        name: Option<String>,
+    ) -> Result<Result<(String, LoginRecord<Role>), CertificateRejection>, Refusal> {
         if self.shown.is_revoked(self.edge, self.deadline).await? {
-            return Ok(Err(NotLetIn::revoked()));
+            return Ok(Err(CertificateRejection::revoked()));
         }
         let name = match name {
             Some(name) => name,
@@ -126,23 +129,23 @@ impl Attempt<'_> {
         let (home, record) = (self.address.home(), names::record(self.address, &name));
         let Some(role) = login_preconditions::find::<Role>(self.edge, home, record, self.deadline).await?
         else {
-            return Ok(Err(NotLetIn::nobody_speaks()));
+            return Ok(Err(CertificateRejection::untrusted()));
         };
         let judged = role
             .record
-            .let_in(&self.certificate, self.shown.chain(), &self.revoked);
+            .check_chain(&self.certificate, self.shown.chain(), &self.revoked);
         Ok(judged.map(|()| (name, role)))
     }
 
     /// The name of the first role that accepts the certificate. Roles for a single client come before roles
     /// for a CA.
-    async fn first(&self) -> Result<Result<String, NotLetIn>, Refusal> {
+    async fn first(&self) -> Result<Result<String, CertificateRejection>, Refusal> {
         let (certificate, chain) = (self.certificate.clone(), self.shown.chain().clone());
         let revoked = self.revoked.clone();
         let judge = move |record: &str, role: Arc<Role>| {
             let (_, name) = record.split_once('/')?;
-            let judged = role.let_in(&certificate, &chain, &revoked);
-            Some(judged.map(|()| (role.speaks_for_others(), name.to_owned())))
+            let judged = role.check_chain(&certificate, &chain, &revoked);
+            Some(judged.map(|()| (role.trusts_ca(), name.to_owned())))
         };
         let (home, accessor) = (self.address.home(), &self.address.mounted.mount.accessor);
         let registry = self.edge.operations.registry();
@@ -152,12 +155,12 @@ impl Attempt<'_> {
             let reason = format!("there are more than {TRIED_MAX} roles; say as which to log in (`name`)");
             return Err(invalid(reason));
         }
-        let (mut first, mut why) = (None, NotLetIn::nobody_speaks());
+        let (mut first, mut why) = (None, CertificateRejection::untrusted());
         for judged in tried.picked {
             match judged {
                 Ok(found) => first = first.into_iter().chain([found]).min(),
                 // A name mismatch is the most useful reason, so it is not overwritten.
-                Err(other) if !matches!(why, NotLetIn::Names) => why = other,
+                Err(other) if !matches!(why, CertificateRejection::Names) => why = other,
                 Err(_) => {}
             }
         }

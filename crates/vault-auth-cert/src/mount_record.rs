@@ -13,14 +13,14 @@ use std::sync::Arc;
 use tokio::time::Instant;
 
 /// A mount-wide record as a login found it.
-pub(super) struct Beside<R> {
+pub(super) struct MountRecord<R> {
     /// Its name in the registry.
     name: String,
     record: Option<Arc<R>>,
     unchanged: Precondition,
 }
 
-impl<R: Record + Default + PartialEq> Beside<R> {
+impl<R: Record + Default + PartialEq> MountRecord<R> {
     /// Reads the record from this node's applied state.
     pub(super) async fn look(
         edge: &Edge,
@@ -38,14 +38,14 @@ impl<R: Record + Default + PartialEq> Beside<R> {
     }
 
     /// The record, or its default if there is none.
-    pub(super) fn said(&self) -> Arc<R> {
+    pub(super) fn record_or_default(&self) -> Arc<R> {
         self.record.clone().unwrap_or_default()
     }
 
     /// Adds the precondition that this record is unchanged.
     pub(super) fn and(self, basis: Basis, edge: &Arc<Edge>, home: &NamespacePath) -> Basis {
         let unchanged = self.unchanged;
-        let judge = StillSame {
+        let judge = MountRecordAuthorizer {
             edge: edge.clone(),
             home: home.clone(),
             found: self,
@@ -54,18 +54,18 @@ impl<R: Record + Default + PartialEq> Beside<R> {
     }
 }
 
-struct StillSame<R> {
+struct MountRecordAuthorizer<R> {
     edge: Arc<Edge>,
     home: NamespacePath,
-    found: Beside<R>,
+    found: MountRecord<R>,
 }
 
-impl<R: Record + Default + PartialEq> Judge for StillSame<R> {
+impl<R: Record + Default + PartialEq> Judge for MountRecordAuthorizer<R> {
     fn judge(&self, _: By, deadline: Instant) -> BoxFuture<'_, Result<Judgement, Unjudged>> {
         Box::pin(async move {
             self.edge.cluster.read_barrier(deadline).await?;
             let name = self.found.name.clone();
-            let now = Beside::<R>::look(&self.edge, &self.home, name, deadline).await;
+            let now = MountRecord::<R>::look(&self.edge, &self.home, name, deadline).await;
             let now = now.map_err(unjudged)?;
             if now.record != self.found.record {
                 // This is not a denial: a retry may succeed with the changed record.

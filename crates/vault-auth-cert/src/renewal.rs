@@ -3,15 +3,15 @@
 
 use super::{
     certificate::Certificate,
-    client_chain::Shown,
+    client_chain::ClientChain,
     config::Config,
-    crls::Lists,
-    role::{NotLetIn, Role},
+    crls::Crls,
+    role::{CertificateRejection, Role},
 };
 use conclave_service::operations::OperationError;
 use conclave_vault::{
     errors::Refusal,
-    logins::{Renewal, TokenParameters, login_preconditions, within_change},
+    logins::{Renewal, TokenParameters, into_operation_error, login_preconditions},
 };
 
 /// The role's current token settings. `None` if it was deleted.
@@ -27,28 +27,34 @@ pub(super) async fn parameters(renewal: Renewal<'_>) -> Result<Option<TokenParam
         connection,
         deadline,
     } = renewal;
-    let shown = Shown(connection.clone());
+    let shown = ClientChain(connection.clone());
     let accessor = &made_by.accessor;
     let record = format!("{accessor}/{}", made_by.name);
     let Some(role) = login_preconditions::find_now::<Role>(edge, home, record, deadline).await? else {
         return Ok(None);
     };
     let config = Config::of(edge, home, accessor, deadline).await?;
-    if !config.said().is_binding_disabled {
+    if !config.record_or_default().is_binding_disabled {
         let invalid = |reason: &str| OperationError::Invalid(reason.to_owned());
-        let own = shown.own().map_err(within_change)?;
+        let own = shown.own().map_err(into_operation_error)?;
         let certificate = Certificate::read(own).map_err(invalid)?;
-        if !token.meta.as_ref().is_some_and(|said| certificate.made(said)) {
+        if !token
+            .meta
+            .as_ref()
+            .is_some_and(|supplied| certificate.made(supplied))
+        {
             return Err(invalid(
                 "client identity during renewal not matching client identity used during login",
             ));
         }
-        let revoked = Lists::of(edge, home, accessor, deadline).await?;
-        let let_in = match shown.is_revoked(edge, deadline).await? {
-            true => Err(NotLetIn::revoked()),
-            false => role.record.let_in(&certificate, shown.chain(), &revoked.said()),
+        let revoked = Crls::of(edge, home, accessor, deadline).await?;
+        let checked = match shown.is_revoked(edge, deadline).await? {
+            true => Err(CertificateRejection::revoked()),
+            false => role
+                .record
+                .check_chain(&certificate, shown.chain(), &revoked.record_or_default()),
         };
-        let_in.map_err(|why| within_change(Refusal::from(why)))?;
+        checked.map_err(|why| into_operation_error(Refusal::from(why)))?;
     }
     Ok(Some(role.record.parameters.clone()))
 }

@@ -1,6 +1,6 @@
 //! A certificate role: which certificates it trusts, the constraints on their names, and its token settings.
 
-use super::{certificate::Certificate, crls::Lists};
+use super::{certificate::Certificate, crls::Crls};
 use conclave_catalog::registry::Record;
 use conclave_files::{
     certificate_flaws::{CertificateFlaw, tls_error_in_words},
@@ -19,7 +19,7 @@ use conclave_vault::{
         codec::{Codec, Count, Millis, Text, Texts},
         field, setting,
     },
-    logins::{Former, TokenParameters},
+    logins::{DeprecatedField, TokenParameters},
 };
 use rustls::CertificateError;
 use rustls_pki_types::{CertificateDer, UnixTime, pem::PemObject};
@@ -40,7 +40,7 @@ pub(super) struct Role {
     /// One or more certificates in plain PEM: see [`to_plain_pem`].
     pub(super) certificate: String,
     pub(super) display_name: String,
-    pub(super) wanted: Wanted,
+    pub(super) wanted: Constraints,
     ocsp_max_retries: Option<u32>,
     ocsp_this_update_max_age_ms: u64,
 }
@@ -49,7 +49,7 @@ pub(super) struct Role {
 /// any characters.
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-pub(super) struct Wanted {
+pub(super) struct Constraints {
     allowed_names: Vec<String>,
     allowed_common_names: Vec<String>,
     allowed_dns_sans: Vec<String>,
@@ -190,12 +190,12 @@ const fn unsupported_ocsp(name: &'static str, kind: Kind, render: fn(&Role) -> V
     Setting::new(field(name, kind, NO_OCSP).rejected(), |_, _, _| Ok(()), render)
 }
 
-const FORMER: [Former; 5] = [
-    Former::BoundCidrs,
-    Former::MaxTtl,
-    Former::Period,
-    Former::Policies,
-    Former::Ttl,
+const DEPRECATED_FIELDS: [DeprecatedField; 5] = [
+    DeprecatedField::BoundCidrs,
+    DeprecatedField::MaxTtl,
+    DeprecatedField::Period,
+    DeprecatedField::Policies,
+    DeprecatedField::Ttl,
 ];
 
 impl Record for Role {
@@ -212,15 +212,15 @@ impl Record for Role {
 }
 
 /// Why a role rejects a certificate.
-pub(super) enum NotLetIn {
+pub(super) enum CertificateRejection {
     /// The certificate does not satisfy the role's constraints.
     Names,
     /// The role does not trust the certificate, for this reason.
     Certificate(String),
 }
 
-impl NotLetIn {
-    pub(super) fn nobody_speaks() -> Self {
+impl CertificateRejection {
+    pub(super) fn untrusted() -> Self {
         Self::Certificate("no role speaks for it".to_owned())
     }
 
@@ -231,7 +231,7 @@ impl NotLetIn {
 
 impl Role {
     pub(super) fn fields() -> Vec<Field> {
-        [SETTINGS.fields(), TokenParameters::fields(&FORMER)].concat()
+        [SETTINGS.fields(), TokenParameters::fields(&DEPRECATED_FIELDS)].concat()
     }
 
     /// The role as a read returns it.
@@ -262,7 +262,7 @@ impl Role {
     }
 
     fn parse_lease(&mut self, fields: &Fields, name: &'static str) -> Result<(), Refusal> {
-        let has_ttl = fields.says_something("token_ttl") || fields.says_something("ttl");
+        let has_ttl = fields.is_truthy("token_ttl") || fields.is_truthy("ttl");
         if let Some(seconds) = fields.integer(name)?.filter(|_| !has_ttl) {
             let ttl_ms = u64::try_from(seconds)
                 .ok()
@@ -275,7 +275,7 @@ impl Role {
 
     /// Stores what the request sets, and returns warnings.
     pub(super) fn update(&mut self, name: &str, fields: &Fields) -> Result<Vec<String>, Refusal> {
-        self.parameters.update(fields, &FORMER)?;
+        self.parameters.update(fields, &DEPRECATED_FIELDS)?;
         SETTINGS.update(self, fields)?;
         if self.display_name.is_empty() {
             name.clone_into(&mut self.display_name);
@@ -335,23 +335,23 @@ impl Role {
     }
 
     /// Whether the role trusts a CA rather than one client's certificate.
-    pub(super) fn speaks_for_others(&self) -> bool {
+    pub(super) fn trusts_ca(&self) -> bool {
         let named = self.certificates().unwrap_or_default();
         named.first().is_some_and(|first| is_authority(first))
     }
 
     /// Checks a presented chain, whose first element is `certificate`. Revoked and expired certificates are
     /// not trusted.
-    pub(super) fn let_in(
+    pub(super) fn check_chain(
         &self,
         certificate: &Certificate,
         chain: &[CertificateDer<'static>],
-        revoked: &Lists,
-    ) -> Result<(), NotLetIn> {
+        revoked: &Crls,
+    ) -> Result<(), CertificateRejection> {
         if !self.wanted.fit(certificate) {
-            return Err(NotLetIn::Names);
+            return Err(CertificateRejection::Names);
         }
-        let (now, because) = (UnixTime::now(), NotLetIn::Certificate);
+        let (now, because) = (UnixTime::now(), CertificateRejection::Certificate);
         let mut named = self.certificates().map_err(because)?;
         named.retain(|certificate| {
             let is_dated = matches!(
@@ -363,7 +363,7 @@ impl Role {
         // Drop revoked intermediates instead of failing: another path to the CA may avoid them.
         let (own, between) = chain.split_at(chain.len().min(1));
         if own.iter().any(|own| revoked.have(own)) {
-            return Err(NotLetIn::revoked());
+            return Err(CertificateRejection::revoked());
         }
         let between = between.iter().filter(|certificate| !revoked.have(certificate));
         let chain: Vec<_> = own.iter().chain(between).cloned().collect();
@@ -372,7 +372,7 @@ impl Role {
     }
 }
 
-impl Wanted {
+impl Constraints {
     fn check(&self) -> Result<(), Refusal> {
         let is_number = |text: &str| text.split('.').all(|part| part.parse::<u64>().is_ok());
         let mut required = self.required_extensions.iter().map(|text| text.split_once(':'));
@@ -414,8 +414,8 @@ impl Wanted {
         };
         let says = |required: &String| {
             let (number, glob) = required.split_once(':').unwrap_or((required, ""));
-            let said = certificate.extensions.get(number);
-            said.is_some_and(|said| matches_glob(glob, said))
+            let supplied = certificate.extensions.get(number);
+            supplied.is_some_and(|supplied| matches_glob(glob, supplied))
         };
         lists.into_iter().all(one_fits) && self.required_extensions.iter().all(says)
     }
@@ -443,13 +443,13 @@ fn is_signed_with_ecdsa_sha512(certificate: &[u8]) -> bool {
         .is_ok_and(|(_, certificate)| certificate.signature_algorithm.algorithm == OID_SIG_ECDSA_WITH_SHA512)
 }
 
-impl From<NotLetIn> for Refusal {
-    fn from(why: NotLetIn) -> Self {
+impl From<CertificateRejection> for Refusal {
+    fn from(why: CertificateRejection) -> Self {
         match why {
-            NotLetIn::Names => {
+            CertificateRejection::Names => {
                 invalid("no chain matching all constraints could be found for this login certificate")
             }
-            NotLetIn::Certificate(reason) => invalid(format!(
+            CertificateRejection::Certificate(reason) => invalid(format!(
                 "invalid certificate or no client certificate supplied: {reason}"
             )),
         }
@@ -535,10 +535,10 @@ mod tests {
                 "ocsp_servers_override",
             ),
         ] {
-            let refused = updated(body.clone()).err();
+            let rejected = updated(body.clone()).err();
             assert!(
-                matches!(refused, Some(Refusal::Field { name, .. }) if name == field),
-                "{body}: {refused:?}"
+                matches!(rejected, Some(Refusal::Field { name, .. }) if name == field),
+                "{body}: {rejected:?}"
             );
         }
     }

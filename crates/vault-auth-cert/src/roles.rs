@@ -13,12 +13,12 @@ use conclave_vault::{
     errors::Refusal,
     fields::Fields,
     logins::{
-        TokenParameters,
+        TokenParameters, into_operation_error,
         names::{named, record},
-        records, within_change,
+        records,
     },
     paths::Rest,
-    routes::{At, Terms},
+    routes::{At, RouteOptions},
 };
 use rustls_pki_types::CertificateDer;
 
@@ -30,7 +30,7 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
         .write(Put, write)
         .delete(Delete, delete)
         .fields(&Role::fields())
-        .on(Terms::making(records::is_there::<Role>));
+        .with_options(RouteOptions::with_existence_check(records::exists::<Role>));
     vec![
         ("/cert/certs", of_all()),
         ("/cert/certs/", of_all()),
@@ -59,7 +59,7 @@ async fn write(call: Call, name: Rest, body: Body) -> Result<Answer, Refusal> {
     let record = record(&call.address, &name);
     let change = |draft: &mut Draft<'_>| {
         let (mut role, before) = present(draft, &call, &record)?;
-        let warnings = role.update(&name, &fields).map_err(within_change)?;
+        let warnings = role.update(&name, &fields).map_err(into_operation_error)?;
         let now = role.certificates().unwrap_or_default();
         RoleCertificates::note(draft, call.home(), accessor(&call), &before, &now)?;
         draft.put(call.home(), &record, &role)?;

@@ -4,7 +4,7 @@ use super::{role::Role, template::Template};
 use conclave_identity::jwt::{Claims, each};
 use conclave_vault::{
     errors::{Refusal, invalid},
-    logins::LoggedIn,
+    logins::AuthResult,
 };
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -15,7 +15,7 @@ pub(super) fn map_claims(
     role: &Role,
     claims: &Claims,
     more: BTreeMap<String, String>,
-) -> Result<LoggedIn, Refusal> {
+) -> Result<AuthResult, Refusal> {
     let user = if role.is_user_claim_a_place {
         claims.get(&role.user_claim)
     } else {
@@ -28,12 +28,12 @@ pub(super) fn map_claims(
             role.user_claim
         ))
     })?;
-    let mut said = BTreeMap::from([("role".to_owned(), name.to_owned())]);
+    let mut supplied = BTreeMap::from([("role".to_owned(), name.to_owned())]);
     for (claim, key) in &role.claim_mappings {
         match claims.get(claim) {
             None => {}
             Some(Value::String(text)) => {
-                said.insert(key.clone(), text.clone());
+                supplied.insert(key.clone(), text.clone());
             }
             Some(_) => return Err(invalid(format!("error converting claim '{claim}' to string"))),
         }
@@ -54,10 +54,10 @@ pub(super) fn map_claims(
         parameters.policies = filled.collect::<Result<_, Refusal>>()?;
         parameters.policies.retain(|policy| !policy.is_empty());
     }
-    let metadata = said.clone().into_iter().chain(more).collect();
-    Ok(LoggedIn {
+    let metadata = supplied.clone().into_iter().chain(more).collect();
+    Ok(AuthResult {
         alias: user.to_owned(),
-        alias_metadata: said,
+        alias_metadata: supplied,
         role: name.to_owned(),
         display_name: user.to_owned(),
         metadata,
@@ -87,12 +87,12 @@ fn groups(role: &Role, claims: &Claims) -> Result<Vec<String>, Refusal> {
 
 fn check_bound(role: &Role, claims: &Claims) -> Result<(), Refusal> {
     for (claim, wanted) in &role.bound_claims {
-        let Some(said) = claims.get(claim) else {
+        let Some(supplied) = claims.get(claim) else {
             return Err(invalid(format!(
                 "error validating claims: claim {claim:?} is missing"
             )));
         };
-        if !role.comparison().finds(wanted, said) {
+        if !role.comparison().finds(wanted, supplied) {
             return Err(invalid(format!(
                 "error validating claims: claim {claim:?} does not match any associated bound claim values"
             )));

@@ -405,7 +405,7 @@ impl Config {
     }
 
     /// Describes a failed check for the operator.
-    fn unasked(&self, error: &ProviderError) -> String {
+    fn check_failure(&self, error: &ProviderError) -> String {
         let what = if !self.discovery_url.is_empty() {
             "oidc discovery"
         } else {
@@ -454,7 +454,7 @@ async fn read(call: Call) -> Result<Answer, Refusal> {
     shown.insert("status", json!(if asked.is_ok() { "valid" } else { "invalid" }));
     let warnings: Vec<String> = asked
         .err()
-        .map(|error| config.unasked(&error))
+        .map(|error| config.check_failure(&error))
         .into_iter()
         .collect();
     Ok(envelope::answer_with_warnings(&call.caller, &shown, &warnings))
@@ -476,11 +476,11 @@ async fn write(call: Call, body: Body) -> Result<Answer, Refusal> {
             .await?;
     }
     if let Err(error) = config.ask(&call.edge, call.deadline()).await {
-        let unasked = config.unasked(&error);
+        let check_failure = config.check_failure(&error);
         if !fields.flag("skip_jwks_validation")?.unwrap_or(false) {
-            return Err(invalid(unasked));
+            return Err(invalid(check_failure));
         }
-        warnings.push(unasked);
+        warnings.push(check_failure);
     }
     let says_where = fields.flag("namespace_in_state")?.is_some();
     let change = |present: Result<Option<Arc<Config>>, _>| {
@@ -519,7 +519,7 @@ mod tests {
         let config = made(client).unwrap_or_else(|refusal| panic!("{refusal:?}"));
         let at = config.published().unwrap_or_else(|refusal| panic!("{refusal:?}"));
         assert!(config.client(&at).is_some());
-        for refused in [
+        for rejected in [
             json!({}),
             json!({"jwks_url": issuer, "oidc_discovery_url": issuer}),
             json!({"jwks_url": issuer, "oidc_client_id": "a", "oidc_client_secret": "b"}),
@@ -540,7 +540,7 @@ mod tests {
             json!({"jwks_url": issuer, "oidc_response_mode": "form_post"}),
             json!({"jwks_url": issuer, "oidc_response_types": ["id_token"]}),
         ] {
-            assert!(made(refused.clone()).is_err(), "{refused}");
+            assert!(made(rejected.clone()).is_err(), "{rejected}");
         }
     }
 }

@@ -12,8 +12,8 @@ use conclave_vault::{
     call::{Call, PublicCall},
     errors::{Refusal, invalid},
     fields::Fields,
-    logins::{issue, login_preconditions, names, networks, refused},
-    routes::{At, Kind, Terms, field},
+    logins::{issue, login_preconditions, names, networks, reject_login},
+    routes::{At, Kind, RouteOptions, field},
 };
 use jiff::Timestamp;
 use std::{collections::BTreeMap, sync::Arc};
@@ -36,7 +36,7 @@ pub(super) fn route() -> (&'static str, At) {
             )
             .informational(),
         ])
-        .on(Terms::LOGIN);
+        .with_options(RouteOptions::LOGIN);
     ("/jwt/login", at)
 }
 
@@ -73,7 +73,7 @@ async fn login(call: PublicCall, body: Body) -> Result<Answer, Refusal> {
             issue(&edge, &caller, &address, who).await
         }
         Err(refusal @ Refusal::Provider(_)) => Err(refusal),
-        Err(refusal) => Err(refused(&edge, &caller, &address, &name, refusal).await),
+        Err(refusal) => Err(reject_login(&edge, &caller, &address, &name, refusal).await),
     }
 }
 
@@ -92,8 +92,8 @@ pub(super) async fn configured(
 }
 
 /// The requested role, or otherwise the default one, in lowercase.
-pub(super) fn role_name(said: Option<&str>, config: &Config) -> Result<String, Refusal> {
-    let name = said
+pub(super) fn role_name(supplied: Option<&str>, config: &Config) -> Result<String, Refusal> {
+    let name = supplied
         .filter(|name| !name.is_empty())
         .unwrap_or(&config.default_role);
     if name.is_empty() {
@@ -115,7 +115,7 @@ async fn verified(
     let claims = providers.verify(&jwt, &keys, config.algorithms(), deadline).await;
     let claims = claims.map_err(|error| match error {
         VerifyError::Jwt(error) => wrong(&error),
-        VerifyError::Provider(_) => unanswered(),
+        VerifyError::Provider(_) => provider_error(),
     })?;
     let expected = Expected {
         issuer: &config.bound_issuer,
@@ -137,7 +137,7 @@ async fn verified(
 
 /// The error for a provider that fails. Its URL and the cause go only to the log, because the caller is not
 /// authenticated.
-pub(super) fn unanswered() -> Refusal {
+pub(super) fn provider_error() -> Refusal {
     Refusal::Provider(
         "the identity provider cannot be asked now, or gives no answer that can be used".to_owned(),
     )

@@ -14,7 +14,7 @@ use conclave_vault::{
         codec::{Count, Flag, Text, Texts},
         field, setting,
     },
-    logins::{Former, TokenParameters, method_roles::MethodRole},
+    logins::{DeprecatedField, TokenParameters, method_roles::MethodRole},
 };
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
@@ -50,13 +50,13 @@ pub(super) struct Role {
     oidc_disable_confirmation: bool,
 }
 
-const FORMER: [Former; 6] = [
-    Former::BoundCidrs,
-    Former::MaxTtl,
-    Former::NumUses,
-    Former::Period,
-    Former::Policies,
-    Former::Ttl,
+const DEPRECATED_FIELDS: [DeprecatedField; 6] = [
+    DeprecatedField::BoundCidrs,
+    DeprecatedField::MaxTtl,
+    DeprecatedField::NumUses,
+    DeprecatedField::Period,
+    DeprecatedField::Policies,
+    DeprecatedField::Ttl,
 ];
 
 const SETTINGS: Table<Role> = Table::new(&[
@@ -272,7 +272,7 @@ impl Role {
 
 impl MethodRole for Role {
     fn fields() -> Vec<Field> {
-        [SETTINGS.fields(), TokenParameters::fields(&FORMER)].concat()
+        [SETTINGS.fields(), TokenParameters::fields(&DEPRECATED_FIELDS)].concat()
     }
 
     fn update(&mut self, fields: &Fields) -> Result<Vec<String>, Refusal> {
@@ -281,7 +281,7 @@ impl MethodRole for Role {
         self.callback = Callback::default();
         self.bound_claims_are_globs = false;
         self.oidc_disable_confirmation = false;
-        self.parameters.update(fields, &FORMER)?;
+        self.parameters.update(fields, &DEPRECATED_FIELDS)?;
         SETTINGS.update(self, fields)?;
         self.check().map(|()| Vec::new())
     }

@@ -19,21 +19,21 @@ enum Part<'a> {
 #[error(
     "failed to parse template policy: between {{{{ and }}}} stands the name of a claim after a point, and nothing else"
 )]
-pub(super) struct NoTemplate;
+pub(super) struct TemplateError;
 
 impl<'a> Template<'a> {
-    pub(super) fn parse(mut text: &'a str) -> Result<Self, NoTemplate> {
+    pub(super) fn parse(mut text: &'a str) -> Result<Self, TemplateError> {
         let mut parts = Vec::new();
         while let Some((before, rest)) = text.split_once("{{") {
-            let (place, after) = rest.split_once("}}").ok_or(NoTemplate)?;
-            let claim = place.trim().strip_prefix('.').ok_or(NoTemplate)?;
+            let (place, after) = rest.split_once("}}").ok_or(TemplateError)?;
+            let claim = place.trim().strip_prefix('.').ok_or(TemplateError)?;
             let names: Vec<&str> = claim.split('.').collect();
             let is_name = |name: &&str| {
                 let is_word = |character: char| character.is_alphanumeric() || character == '_';
                 !name.is_empty() && name.chars().all(is_word)
             };
             if !names.iter().all(is_name) {
-                return Err(NoTemplate);
+                return Err(TemplateError);
             }
             parts.extend([Part::Text(before), Part::Claim(names)]);
             text = after;
@@ -90,7 +90,7 @@ mod tests {
             "{{.a..b}}",
             "{{ env \"A\" }}",
         ] {
-            assert_eq!(Template::parse(wrong), Err(NoTemplate), "{wrong}");
+            assert_eq!(Template::parse(wrong), Err(TemplateError), "{wrong}");
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Requests to the Kubernetes API server: token reviews, namespace labels and service account annotations.
 
-use super::{account::Account, config::Asked};
+use super::{account::Account, config::ApiServer};
 use bytes::Bytes;
 use conclave_identity::jwt::{Answered, Calls, ProviderError};
 use conclave_types::plaintext;
@@ -15,13 +15,15 @@ const LOG_TARGET: &str = "conclave::api::vault::logins::kubernetes::cluster";
 /// ([TokenReview](https://kubernetes.io/docs/reference/kubernetes-api/authentication-resources/token-review-v1/)).
 pub(super) async fn confirms(
     calls: &Calls,
-    asked: &Asked,
+    api_server: &ApiServer,
     jwt: &str,
     (account, audiences): (&Account, &[String]),
     deadline: Instant,
 ) -> Result<bool, ProviderError> {
-    let site = asked.site.below("apis/authentication.k8s.io/v1/tokenreviews");
-    let review = plaintext::json(&Asking {
+    let site = api_server
+        .site
+        .below("apis/authentication.k8s.io/v1/tokenreviews");
+    let review = plaintext::json(&ReviewRequest {
         kind: "TokenReview",
         api_version: "authentication.k8s.io/v1",
         spec: Spec {
@@ -29,7 +31,10 @@ pub(super) async fn confirms(
             audiences,
         },
     });
-    let bearer = asked.reviewer.as_ref().map_or(jwt, |reviewer| reviewer.as_str());
+    let bearer = api_server
+        .reviewer
+        .as_ref()
+        .map_or(jwt, |reviewer| reviewer.as_str());
     let with = |request: RequestBuilder| {
         let request = request
             .header(CONTENT_TYPE, "application/json")
@@ -53,18 +58,18 @@ pub(super) async fn confirms(
 /// The labels of a namespace. `None` if it does not exist or may not be read.
 pub(super) async fn labels(
     calls: &Calls,
-    asked: &Asked,
+    api_server: &ApiServer,
     namespace: &str,
     deadline: Instant,
 ) -> Result<Option<BTreeMap<String, String>>, ProviderError> {
-    let Some(reviewer) = &asked.reviewer else {
+    let Some(reviewer) = &api_server.reviewer else {
         tracing::warn!(
             target: LOG_TARGET,
             "a role selects namespaces by labels, and its mount has no token_reviewer_jwt to ask for them"
         );
         return Ok(None);
     };
-    let site = asked.site.below(&format!("api/v1/namespaces/{namespace}"));
+    let site = api_server.site.below(&format!("api/v1/namespaces/{namespace}"));
     let with = |request: RequestBuilder| request.bearer_auth(reviewer.as_str());
     let answer = calls.ask(&site, Method::GET, with, deadline).await?;
     if is_refused(&answer) || answer.status == StatusCode::NOT_FOUND {
@@ -77,16 +82,19 @@ pub(super) async fn labels(
 /// The annotations of a service account. `None`: it does not exist, or the token may not read it.
 pub(super) async fn annotations(
     calls: &Calls,
-    asked: &Asked,
+    api_server: &ApiServer,
     jwt: &str,
     account: &Account,
     deadline: Instant,
 ) -> Result<Option<BTreeMap<String, String>>, ProviderError> {
-    let site = asked.site.below(&format!(
+    let site = api_server.site.below(&format!(
         "api/v1/namespaces/{}/serviceaccounts/{}",
         account.namespace, account.name
     ));
-    let bearer = asked.reviewer.as_ref().map_or(jwt, |reviewer| reviewer.as_str());
+    let bearer = api_server
+        .reviewer
+        .as_ref()
+        .map_or(jwt, |reviewer| reviewer.as_str());
     let with = |request: RequestBuilder| request.bearer_auth(bearer);
     let answer = calls.ask(&site, Method::GET, with, deadline).await?;
     if is_refused(&answer) || answer.status == StatusCode::NOT_FOUND {
@@ -106,7 +114,7 @@ fn is_refused(answer: &Answered) -> bool {
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-struct Asking<'a> {
+struct ReviewRequest<'a> {
     kind: &'static str,
     api_version: &'static str,
     spec: Spec<'a>,

@@ -129,7 +129,7 @@ impl Record for Config {
 }
 
 /// The address of the API server and the credential for it.
-pub(super) struct Asked {
+pub(super) struct ApiServer {
     pub(super) site: Site,
     /// `None` if the login's own JWT is used.
     pub(super) reviewer: Option<Zeroizing<String>>,
@@ -161,7 +161,7 @@ impl Config {
     }
 
     /// The API server to query. `None` if only the signing keys verify JWTs.
-    pub(super) fn asked(&self, own: &OwnFiles<'_>) -> Result<Option<Asked>, Refusal> {
+    pub(super) fn api_server(&self, own: &PodFiles<'_>) -> Result<Option<ApiServer>, Refusal> {
         if self.host.is_empty() {
             return Ok(None);
         }
@@ -198,7 +198,7 @@ impl Config {
             "" => None,
             given => Some(Zeroizing::new(given.to_owned())),
         };
-        Ok(Some(Asked { site, reviewer }))
+        Ok(Some(ApiServer { site, reviewer }))
     }
 
     fn from(fields: &Fields) -> Result<Self, Refusal> {
@@ -219,7 +219,7 @@ impl Config {
         Site::check_ca_bundle(&config.authority)
             .map_err(|fault| Refusal::field("kubernetes_ca_cert", fault))?;
         config.keys().map_err(|error| Refusal::field("pem_keys", error))?;
-        config.asked(&OwnFiles::OF_PODS).map(|_| config)
+        config.api_server(&PodFiles::STANDARD).map(|_| config)
     }
 }
 
@@ -229,20 +229,20 @@ fn is_same_bundle(one: &str, other: &str) -> bool {
 }
 
 /// The paths of a pod's service account files.
-pub(super) struct OwnFiles<'a> {
+pub(super) struct PodFiles<'a> {
     authority: &'a str,
     jwt: &'a str,
 }
 
-impl OwnFiles<'static> {
+impl PodFiles<'static> {
     /// The paths at which Kubernetes mounts them.
-    pub(super) const OF_PODS: Self = Self {
+    pub(super) const STANDARD: Self = Self {
         authority: "/var/run/secrets/kubernetes.io/serviceaccount/ca.crt",
         jwt: "/var/run/secrets/kubernetes.io/serviceaccount/token",
     };
 }
 
-impl OwnFiles<'_> {
+impl PodFiles<'_> {
     /// The files are read each time, because Kubernetes rotates them.
     fn authority(&self) -> Option<String> {
         text::read(Path::new(self.authority), FILE_BYTES_MAX).ok()
@@ -332,14 +332,14 @@ mod tests {
         assert!(made(json!({"kubernetes_host": "10.0.0.1:6443", "kubernetes_ca_cert": authority})).is_ok());
         assert!(made(json!({"kubernetes_host": host, "disable_local_ca_jwt": true})).is_ok());
         assert!(made(json!({"pem_keys": [authority]})).is_ok());
-        for refused in [
+        for rejected in [
             json!({}),
             json!({"kubernetes_host": ""}),
             json!({"kubernetes_host": host, "kubernetes_ca_cert": "no certificate"}),
             json!({"kubernetes_host": "file:///a", "kubernetes_ca_cert": authority}),
             json!({"kubernetes_host": host, "kubernetes_ca_cert": authority, "pem_keys": "no key"}),
         ] {
-            assert!(made(refused.clone()).is_err(), "{refused}");
+            assert!(made(rejected.clone()).is_err(), "{rejected}");
         }
     }
 
@@ -347,7 +347,7 @@ mod tests {
     fn a_nodes_own_jwt_goes_only_to_its_own_cluster() {
         let folder = tempfile::tempdir().unwrap();
         let paths = ["ca.crt", "token"].map(|name| folder.path().join(name).display().to_string());
-        let own = OwnFiles {
+        let own = PodFiles {
             authority: &paths[0],
             jwt: &paths[1],
         };
@@ -368,8 +368,10 @@ mod tests {
                 ignores_own_files,
                 ..Config::default()
             };
-            let asked = config.asked(&own).unwrap_or_else(|refusal| panic!("{refusal:?}"));
-            let reviewer = asked.unwrap().reviewer;
+            let api_server = config
+                .api_server(&own)
+                .unwrap_or_else(|refusal| panic!("{refusal:?}"));
+            let reviewer = api_server.unwrap().reviewer;
             assert_eq!(
                 reviewer.as_deref().map(String::as_str),
                 asks_with,

@@ -4,8 +4,8 @@
 use super::{
     account::Account,
     cluster,
-    config::{Config, OwnFiles},
-    role::{AliasSource, Allowed, Role},
+    config::{Config, PodFiles},
+    role::{AliasSource, NamespaceMatch, Role},
 };
 use conclave_api::{Answer, Edge};
 use conclave_cluster::model::Action;
@@ -17,8 +17,8 @@ use conclave_vault::{
     call::{Call, PublicCall},
     errors::{Refusal, invalid},
     fields::Fields,
-    logins::{LoggedIn, issue, login_preconditions, names, networks, refused},
-    routes::{At, Kind, Terms, field},
+    logins::{AuthResult, issue, login_preconditions, names, networks, reject_login},
+    routes::{At, Kind, RouteOptions, field},
 };
 use jiff::Timestamp;
 use std::collections::BTreeMap;
@@ -33,7 +33,7 @@ pub(super) fn route() -> (&'static str, At) {
             field("jwt", Kind::Text, "The JWT."),
             field("role", Kind::Text, "As which role."),
         ])
-        .on(Terms::LOGIN);
+        .with_options(RouteOptions::LOGIN);
     ("/kubernetes/login", at)
 }
 
@@ -63,11 +63,11 @@ async fn login(call: PublicCall, body: Body) -> Result<Answer, Refusal> {
         ..
     } = call;
     let (fields, deadline) = (Fields::read(&body)?, edge.deadline());
-    let said = |name: &'static str| {
-        let said = fields.string(name)?.filter(|said| !said.is_empty());
-        said.ok_or_else(|| invalid(format!("missing {name}")))
+    let supplied = |name: &'static str| {
+        let supplied = fields.string(name)?.filter(|supplied| !supplied.is_empty());
+        supplied.ok_or_else(|| invalid(format!("missing {name}")))
     };
-    let (name, jwt) = (said("role")?, said("jwt")?);
+    let (name, jwt) = (supplied("role")?, supplied("jwt")?);
     // A login must see every change that was acknowledged before it started.
     edge.cluster
         .read_barrier(deadline)
@@ -91,27 +91,27 @@ async fn login(call: PublicCall, body: Body) -> Result<Answer, Refusal> {
             issue(&edge, &caller, &address, who).await
         }
         Err(refusal @ Refusal::Provider(_)) => Err(refusal),
-        Err(refusal) => Err(refused(&edge, &caller, &address, &name, refusal).await),
+        Err(refusal) => Err(reject_login(&edge, &caller, &address, &name, refusal).await),
     }
 }
 
-fn who(name: &str, role: &Role, account: Account) -> LoggedIn {
+fn who(name: &str, role: &Role, account: Account) -> AuthResult {
     let display_name = format!("{}-{}", account.namespace, account.name);
     let alias = match role.alias {
         AliasSource::Uid => account.uid.clone(),
         AliasSource::Name => format!("{}/{}", account.namespace, account.name),
     };
-    let said = BTreeMap::from([
+    let supplied = BTreeMap::from([
         ("service_account_uid".to_owned(), account.uid),
         ("service_account_name".to_owned(), account.name),
         ("service_account_namespace".to_owned(), account.namespace),
         ("service_account_secret_name".to_owned(), account.secret),
     ]);
-    let mut metadata = said.clone();
+    let mut metadata = supplied.clone();
     metadata.insert("role".to_owned(), name.to_owned());
-    LoggedIn {
+    AuthResult {
         alias,
-        alias_metadata: account.annotated_metadata.into_iter().chain(said).collect(),
+        alias_metadata: account.annotated_metadata.into_iter().chain(supplied).collect(),
         role: name.to_lowercase(),
         display_name,
         metadata,
@@ -128,8 +128,8 @@ async fn account(
     jwt: &str,
     deadline: Instant,
 ) -> Result<Account, Refusal> {
-    let asked = config.asked(&OwnFiles::OF_PODS)?;
-    let claims = claims(config, role, jwt, asked.is_some())?;
+    let api_server = config.api_server(&PodFiles::STANDARD)?;
+    let claims = claims(config, role, jwt, api_server.is_some())?;
     let account = Account::of(&claims);
     let mut account = account.ok_or_else(|| forbidden("the token is no service account's"))?;
     if !role.is_for(&account) {
@@ -137,12 +137,12 @@ async fn account(
     }
     let not_authorized = || forbidden("namespace not authorized");
     let allowed = role.allows_namespace(&account);
-    if matches!(allowed, Allowed::No) {
+    if matches!(allowed, NamespaceMatch::No) {
         return Err(not_authorized());
     }
-    let Some(asked) = asked else {
+    let Some(api_server) = api_server else {
         return match allowed {
-            Allowed::Yes => Ok(account),
+            NamespaceMatch::Yes => Ok(account),
             _ => Err(not_authorized()),
         };
     };
@@ -157,24 +157,24 @@ async fn account(
         audience => vec![audience.to_owned()],
     };
     let about = (&account, &*audiences);
-    if !cluster::confirms(calls, &asked, jwt, about, deadline)
+    if !cluster::confirms(calls, &api_server, jwt, about, deadline)
         .await
-        .map_err(unanswered)?
+        .map_err(api_server_error)?
     {
         return Err(OperationError::Denied.into());
     }
-    if let Allowed::WithLabels(selector) = allowed {
-        let labels = cluster::labels(calls, &asked, &account.namespace, deadline)
+    if let NamespaceMatch::WithLabels(selector) = allowed {
+        let labels = cluster::labels(calls, &api_server, &account.namespace, deadline)
             .await
-            .map_err(unanswered)?;
+            .map_err(api_server_error)?;
         if !labels.is_some_and(|labels| selector.selects(&labels)) {
             return Err(not_authorized());
         }
     }
     if config.uses_annotations {
-        let annotations = cluster::annotations(calls, &asked, jwt, &account, deadline)
+        let annotations = cluster::annotations(calls, &api_server, jwt, &account, deadline)
             .await
-            .map_err(unanswered)?;
+            .map_err(api_server_error)?;
         let missing = || {
             forbidden(
                 "failed to get the service account; use_annotations_as_alias_metadata needs `get` on serviceaccounts",
@@ -203,10 +203,10 @@ fn alias_metadata(annotations: BTreeMap<String, String>) -> Result<BTreeMap<Stri
 }
 
 /// Parses and checks a JWT's claims. Without signing keys, the signature is left to the API server.
-fn claims(config: &Config, role: &Role, jwt: &str, is_cluster_asked: bool) -> Result<Claims, Refusal> {
+fn claims(config: &Config, role: &Role, jwt: &str, has_api_server: bool) -> Result<Claims, Refusal> {
     let keys = config.keys().map_err(|error| invalid(error.to_string()))?;
     let read = Jwt::read(jwt).and_then(|jwt| match &*keys {
-        [] if is_cluster_asked => jwt.unverified(),
+        [] if has_api_server => jwt.unverified(),
         keys => jwt.verify(keys, &ALGORITHMS),
     });
     let claims = read.map_err(|error| match error {
@@ -217,7 +217,7 @@ fn claims(config: &Config, role: &Role, jwt: &str, is_cluster_asked: bool) -> Re
     let expected = Expected {
         issuer: config.issuer(),
         audiences: if role.audience.is_empty() { &[] } else { &audiences },
-        may_be_timeless: is_cluster_asked,
+        may_be_timeless: has_api_server,
         ..Expected::default()
     };
     let checked = expected.check(&claims, Timestamp::now().as_second());
@@ -229,7 +229,7 @@ fn forbidden(why: &str) -> Refusal {
     Refusal::Forbidden(why.to_owned())
 }
 
-fn unanswered(error: ProviderError) -> Refusal {
+fn api_server_error(error: ProviderError) -> Refusal {
     tracing::warn!(target: LOG_TARGET, %error, "a Kubernetes cluster could not be asked about a service account");
     Refusal::Provider(
         "the Kubernetes cluster cannot be asked now, or gives no answer that can be used".to_owned(),

@@ -11,7 +11,7 @@ use conclave_vault::{
         codec::{Codec, Text, Texts},
         field, setting,
     },
-    logins::{Former, TokenParameters, method_roles::MethodRole},
+    logins::{DeprecatedField, TokenParameters, method_roles::MethodRole},
 };
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -109,13 +109,13 @@ impl Codec for AliasSource {
     }
 }
 
-const FORMER: [Former; 6] = [
-    Former::BoundCidrs,
-    Former::MaxTtl,
-    Former::NumUses,
-    Former::Period,
-    Former::Policies,
-    Former::Ttl,
+const DEPRECATED_FIELDS: [DeprecatedField; 6] = [
+    DeprecatedField::BoundCidrs,
+    DeprecatedField::MaxTtl,
+    DeprecatedField::NumUses,
+    DeprecatedField::Period,
+    DeprecatedField::Policies,
+    DeprecatedField::Ttl,
 ];
 
 impl Record for Role {
@@ -132,7 +132,7 @@ impl Record for Role {
 }
 
 /// Whether a role allows a service account's namespace.
-pub(super) enum Allowed {
+pub(super) enum NamespaceMatch {
     Yes,
     /// Only if the namespace has the selected labels.
     WithLabels(Selector),
@@ -146,17 +146,17 @@ impl Role {
     }
 
     /// Whether the role allows the service account's namespace.
-    pub(super) fn allows_namespace(&self, account: &Account) -> Allowed {
+    pub(super) fn allows_namespace(&self, account: &Account) -> NamespaceMatch {
         if self
             .namespaces
             .iter()
             .any(|namespace| matches_glob(namespace, &account.namespace))
         {
-            return Allowed::Yes;
+            return NamespaceMatch::Yes;
         }
         let selector = Some(&self.selector).filter(|selector| !selector.is_empty());
         let selector = selector.and_then(|selector| Selector::parse(selector));
-        selector.map_or(Allowed::No, Allowed::WithLabels)
+        selector.map_or(NamespaceMatch::No, NamespaceMatch::WithLabels)
     }
 
     fn check(&self) -> Result<(), Refusal> {
@@ -181,11 +181,11 @@ impl Role {
 
 impl MethodRole for Role {
     fn fields() -> Vec<Field> {
-        [SETTINGS.fields(), TokenParameters::fields(&FORMER)].concat()
+        [SETTINGS.fields(), TokenParameters::fields(&DEPRECATED_FIELDS)].concat()
     }
 
     fn update(&mut self, fields: &Fields) -> Result<Vec<String>, Refusal> {
-        self.parameters.update(fields, &FORMER)?;
+        self.parameters.update(fields, &DEPRECATED_FIELDS)?;
         // A write that omits the selector removes it.
         self.selector.clear();
         SETTINGS.update(self, fields)?;
@@ -221,13 +221,13 @@ mod tests {
         assert!(role.is_for(&account("team-a", "api-1")) && !role.is_for(&account("team-a", "other")));
         assert!(matches!(
             role.allows_namespace(&account("team-a", "web")),
-            Allowed::Yes
+            NamespaceMatch::Yes
         ));
         assert!(matches!(
             role.allows_namespace(&account("ateam-a", "web")),
-            Allowed::No
+            NamespaceMatch::No
         ));
-        for refused in [
+        for rejected in [
             json!({}),
             json!({NAMES: "a"}),
             json!({NAMESPACES: "a"}),
@@ -236,7 +236,7 @@ mod tests {
             json!({NAMES: "a", SELECTOR: "team=a"}),
             json!({NAMES: "a", NAMESPACES: "a", ALIAS: "pod"}),
         ] {
-            assert!(updated(refused.clone()).is_err(), "{refused}");
+            assert!(updated(rejected.clone()).is_err(), "{rejected}");
         }
     }
 }

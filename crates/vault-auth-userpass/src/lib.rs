@@ -14,9 +14,9 @@ use conclave_vault::{
     call::{Call, PublicCall},
     errors::{Refusal, invalid},
     fields::Fields,
-    logins::{LoggedIn, issue, lockout, login_preconditions, names, networks, refused},
+    logins::{AuthResult, issue, lockout, login_preconditions, names, networks, reject_login},
     paths::Rest,
-    routes::{At, Kind, Terms, field},
+    routes::{At, Kind, RouteOptions, field},
 };
 use futures::future::join;
 use std::{collections::BTreeMap, time::Duration};
@@ -39,14 +39,14 @@ fn routes() -> Vec<(&'static str, At)> {
         At::new("Gives a token to whoever knows a user's password.")
             .write(Action::Login, login)
             .fields(&[field("password", Kind::Text, "The user's password.")])
-            .on(Terms::LOGIN),
+            .with_options(RouteOptions::LOGIN),
     ));
     routes
 }
 
 /// A failed login is delayed to a multiple of this. Hashes differ in cost, so the timing would otherwise
 /// reveal whether the user exists.
-const FAILED: Duration = Duration::from_millis(500);
+const FAILURE_DELAY: Duration = Duration::from_millis(500);
 
 async fn login(call: PublicCall, name: Rest, body: Body) -> Result<Answer, Refusal> {
     let Call {
@@ -60,13 +60,13 @@ async fn login(call: PublicCall, name: Rest, body: Body) -> Result<Answer, Refus
     let password = password.filter(|password| !password.is_empty());
     let password = password.ok_or_else(|| invalid("missing password"))?;
     let (name, home) = (name.as_str().to_lowercase(), address.home());
-    let tried = lockout::Name::new(&address, &name);
+    let tried = lockout::LoginName::new(&address, &name);
     let queue = tried.queue();
     let is_locked_out = tried.is_locked_out(&edge, deadline).await?;
     queue.close(is_locked_out);
     let denied = || OperationError::Denied.into();
     if is_locked_out {
-        return Err(refused(&edge, &caller, &address, &name, denied()).await);
+        return Err(reject_login(&edge, &caller, &address, &name, denied()).await);
     }
     let user =
         login_preconditions::find::<User>(&edge, home, names::record(&address, &name), deadline).await?;
@@ -86,20 +86,20 @@ async fn login(call: PublicCall, name: Rest, body: Body) -> Result<Answer, Refus
         (_, counted) => {
             let refusal = match counted {
                 Ok(()) => invalid("invalid username or password"),
-                Err(lockout::LockedOut) => denied(),
+                Err(lockout::LockedOutError) => denied(),
             };
-            let refusal = refused(&edge, &caller, &address, &name, refusal).await;
-            let multiples = came.elapsed().as_millis() / FAILED.as_millis() + 1;
-            sleep_until(came + FAILED * u32::try_from(multiples).unwrap_or(1)).await;
+            let refusal = reject_login(&edge, &caller, &address, &name, refusal).await;
+            let multiples = came.elapsed().as_millis() / FAILURE_DELAY.as_millis() + 1;
+            sleep_until(came + FAILURE_DELAY * u32::try_from(multiples).unwrap_or(1)).await;
             return Err(refusal);
         }
     };
     let parameters = user.record.parameters.clone();
     if !networks::include(&parameters.bound_cidrs, caller.remote.ip()) {
-        return Err(refused(&edge, &caller, &address, &name, OperationError::Denied.into()).await);
+        return Err(reject_login(&edge, &caller, &address, &name, OperationError::Denied.into()).await);
     }
     caller.basis = user.basis(&edge, home, None);
-    let who = LoggedIn {
+    let who = AuthResult {
         alias: name.clone(),
         alias_metadata: BTreeMap::new(),
         role: name.clone(),

@@ -18,7 +18,7 @@ pub(super) struct PasswordHash(String);
 /// The bcrypt cost of new hashes. Each increment doubles the time.
 const COST: u32 = 10;
 /// The accepted costs of imported hashes: high enough to be safe, and low enough not to tie up the node.
-const COSTS_TAKEN: std::ops::RangeInclusive<u32> = 5..=12;
+const ACCEPTED_COSTS: std::ops::RangeInclusive<u32> = 5..=12;
 /// bcrypt ignores anything beyond this length.
 const PASSWORD_BYTES_MAX: usize = 72;
 
@@ -32,8 +32,8 @@ impl PasswordHash {
         fields: &Fields,
         deadline: Instant,
     ) -> Result<Option<Self>, Refusal> {
-        let said = |name| Ok::<_, Refusal>(fields.string(name)?.filter(|said| !said.is_empty()));
-        match (said(PASSWORD)?, said(PASSWORD_HASH)?) {
+        let supplied = |name| Ok::<_, Refusal>(fields.string(name)?.filter(|supplied| !supplied.is_empty()));
+        match (supplied(PASSWORD)?, supplied(PASSWORD_HASH)?) {
             (None, None) => Ok(None),
             (Some(_), Some(_)) => {
                 let reason = "only one of password or password_hash may be provided";
@@ -45,7 +45,7 @@ impl PasswordHash {
                     let reason = format!("it has more than {PASSWORD_BYTES_MAX} bytes");
                     return Err(Refusal::field(PASSWORD, reason));
                 }
-                let hashed = away(caller, deadline, move || bcrypt::hash(password.as_bytes(), COST));
+                let hashed = run_blocking(caller, deadline, move || bcrypt::hash(password.as_bytes(), COST));
                 let hash = hashed.await?;
                 let hash = hash.map_err(|error| OperationError::Damaged(error.to_string()))?;
                 Ok(Some(Self(hash)))
@@ -58,10 +58,10 @@ impl PasswordHash {
         let parts: bcrypt::HashParts = hash
             .parse()
             .map_err(|_| wrong("it is not a valid bcrypt hash".to_owned()))?;
-        if COSTS_TAKEN.contains(&parts.get_cost()) {
+        if ACCEPTED_COSTS.contains(&parts.get_cost()) {
             return Ok(Self(hash.to_owned()));
         }
-        let (least, most) = COSTS_TAKEN.into_inner();
+        let (least, most) = ACCEPTED_COSTS.into_inner();
         let reason = format!(
             "a bcrypt cost of {} is not from {least} to {most}",
             parts.get_cost()
@@ -90,11 +90,11 @@ pub(super) async fn is_right(
             false
         }
     };
-    away(caller, deadline, compare).await
+    run_blocking(caller, deadline, compare).await
 }
 
 /// Runs CPU-heavy work on a blocking thread, once the caller has a permit.
-async fn away<T: Send + 'static>(
+async fn run_blocking<T: Send + 'static>(
     caller: &Caller,
     deadline: Instant,
     work: impl FnOnce() -> T + Send + 'static,
@@ -125,7 +125,7 @@ mod tests {
         let cheap = hash(5);
         assert!(PasswordHash::taken(&cheap).is_ok());
         assert!(PasswordHash::taken(&cheap.replacen("$2b$", "$2y$", 1)).is_ok());
-        let refused = |hash: &str| {
+        let rejected = |hash: &str| {
             matches!(
                 PasswordHash::taken(hash),
                 Err(Refusal::Field {
@@ -140,7 +140,7 @@ mod tests {
             cheap.replacen("$2b$", "$1$", 1),
             "secret".to_owned(),
         ] {
-            assert!(refused(&wrong), "{wrong}");
+            assert!(rejected(&wrong), "{wrong}");
         }
     }
 

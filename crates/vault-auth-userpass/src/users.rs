@@ -11,9 +11,9 @@ use conclave_vault::{
     envelope,
     errors::{Refusal, invalid},
     fields::Fields,
-    logins::{Former, TokenParameters, names::named, records},
+    logins::{DeprecatedField, TokenParameters, names::named, records},
     paths::Rest,
-    routes::{At, Field, Kind, Terms, field},
+    routes::{At, Field, Kind, RouteOptions, field},
 };
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
@@ -31,7 +31,7 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
                 .write(Put, write)
                 .delete(Delete, delete)
                 .fields(&user_fields())
-                .on(Terms::making(records::is_there::<User>)),
+                .with_options(RouteOptions::with_existence_check(records::exists::<User>)),
         ),
         (
             "/userpass/users/{name}/password",
@@ -58,12 +58,17 @@ const PASSWORD_HASH: Field = field(
     "The bcrypt hash of it, in its place.",
 );
 /// The deprecated token field names that userpass accepts.
-const FORMER: [Former; 4] = [Former::BoundCidrs, Former::MaxTtl, Former::Policies, Former::Ttl];
+const DEPRECATED_FIELDS: [DeprecatedField; 4] = [
+    DeprecatedField::BoundCidrs,
+    DeprecatedField::MaxTtl,
+    DeprecatedField::Policies,
+    DeprecatedField::Ttl,
+];
 
 fn user_fields() -> Vec<Field> {
     let username = field("username", Kind::Text, "Not read: the path names the user.").informational();
     let mut fields = vec![PASSWORD, PASSWORD_HASH, username];
-    fields.extend(TokenParameters::fields(&FORMER));
+    fields.extend(TokenParameters::fields(&DEPRECATED_FIELDS));
     fields
 }
 
@@ -95,7 +100,7 @@ async fn read(call: Call, name: Rest) -> Result<Answer, Refusal> {
 
 async fn write(call: Call, name: Rest, body: Body) -> Result<Answer, Refusal> {
     let fields = Fields::read(&body)?;
-    TokenParameters::default().update(&fields, &FORMER)?;
+    TokenParameters::default().update(&fields, &DEPRECATED_FIELDS)?;
     TokenParameters::require_upgraded_nodes(&call, &fields).await?;
     let password = PasswordHash::given(&call.caller, &fields, call.deadline()).await?;
     let made = |present: Option<&User>| {
@@ -111,7 +116,7 @@ async fn write(call: Call, name: Rest, body: Body) -> Result<Answer, Refusal> {
             },
             (None, None) => return Err(invalid("must provide either password or password_hash")),
         };
-        user.parameters.update(&fields, &FORMER)?;
+        user.parameters.update(&fields, &DEPRECATED_FIELDS)?;
         Ok(user)
     };
     records::change(&call, &named(&name)?, made).await?;

@@ -78,7 +78,7 @@ async fn read(call: Call, headers: HeaderMap) -> Result<Answer, Refusal> {
     let entry = found.await?.ok_or(Refusal::Nothing)?;
     Ok(envelope::answer(
         &call.caller,
-        &envelope::AsItIs::new(&entry.object),
+        &envelope::RawObject::new(&entry.object),
     ))
 }
 
@@ -169,7 +169,7 @@ fn shown(keys: BTreeSet<String>, bearer: &Bearer, query: Option<&str>) -> Result
     let after = query::parameter(query, "after").unwrap_or_default();
     let keys = keys.into_iter().filter(|key| *key > after);
     let mut keys = keys.take(limit.unwrap_or(usize::MAX)).collect();
-    bearer.retain_shown(&mut keys);
+    bearer.retain_visible(&mut keys);
     Ok(keys)
 }
 

@@ -1,6 +1,6 @@
 //! The KV v2 `data/` routes, which read, write, patch and delete values.
 
-use super::{request_fields::DATA, secret_path::Named};
+use super::{request_fields::DATA, secret_path::SecretPath};
 use conclave_api::{Answer, Edge};
 use conclave_cluster::{command::Which, model::Version};
 use conclave_service::operations::{
@@ -10,27 +10,27 @@ use conclave_types::{name::FullName, object::Object, plaintext::Plaintext};
 use conclave_vault::{
     body::Body,
     call::Call,
-    envelope::{self, AsItIs, VersionMetadata},
+    envelope::{self, RawObject, VersionMetadata},
     errors::Refusal,
     fields::{FieldSource, Fields},
-    query::{self, Numbered},
+    query::{self, VersionSelector},
 };
 use serde::Serialize;
 
 /// The response to a read.
 #[derive(Serialize)]
 struct Data<'a> {
-    data: Option<AsItIs<'a>>,
+    data: Option<RawObject<'a>>,
     metadata: VersionMetadata,
 }
 
-pub(super) async fn read(call: Call, named: Named) -> Result<Answer, Refusal> {
+pub(super) async fn read(call: Call, named: SecretPath) -> Result<Answer, Refusal> {
     let found = fetch(&call.edge, &call.caller, &named.secret()?, call.query()).await?;
     let metadata = VersionMetadata::new(&found.secret, &found.version);
     Ok(match &found.value {
         Some(value) => {
             let object = Object::of_value(value);
-            let data = Some(AsItIs::new(&object));
+            let data = Some(RawObject::new(&object));
             envelope::answer(&call.caller, &Data { data, metadata })
         }
         None => envelope::gone(&call.caller, &Data { data: None, metadata }),
@@ -45,9 +45,9 @@ pub(super) async fn fetch(
     query: Option<&str>,
 ) -> Result<Fetched, Refusal> {
     let which = match query::version_in(query)? {
-        Numbered::Current => Which::Active,
-        Numbered::Version(version) => Which::Number(version),
-        Numbered::Never => return Err(Refusal::Nothing),
+        VersionSelector::Current => Which::Active,
+        VersionSelector::Version(version) => Which::Number(version),
+        VersionSelector::Never => return Err(Refusal::Nothing),
     };
     Ok(edge
         .operations
@@ -55,7 +55,7 @@ pub(super) async fn fetch(
         .await?)
 }
 
-pub(super) async fn write(call: Call, named: Named, body: Body) -> Result<Answer, Refusal> {
+pub(super) async fn write(call: Call, named: SecretPath, body: Body) -> Result<Answer, Refusal> {
     let name = named.secret_to_write()?;
     let request = Request::read(&body)?;
     let value = New::Value(request.data.into_value());
@@ -67,7 +67,7 @@ pub(super) async fn write(call: Call, named: Named, body: Body) -> Result<Answer
     Ok(written_answer(&call.caller, &written, &request.warnings))
 }
 
-pub(super) async fn patch(call: Call, named: Named, body: Body) -> Result<Answer, Refusal> {
+pub(super) async fn patch(call: Call, named: SecretPath, body: Body) -> Result<Answer, Refusal> {
     let name = named.secret_to_write()?;
     let request = Request::read(&body)?;
     let patched = |present: Plaintext| Ok(Object::of_value(&present).patched(&request.data).into_value());
@@ -98,19 +98,19 @@ pub(super) async fn patch(call: Call, named: Named, body: Body) -> Result<Answer
     }
 }
 
-pub(super) async fn delete(call: Call, named: Named) -> Result<Answer, Refusal> {
+pub(super) async fn delete(call: Call, named: SecretPath) -> Result<Answer, Refusal> {
     let (name, change) = (named.secret()?, Change::Delete(Versions::Active));
     let deleted = call
         .edge
         .operations
         .change(&call.caller, &name, change, call.deadline())
         .await;
-    unless_nothing(deleted)?;
+    ignore_not_found(deleted)?;
     Ok(envelope::done(&call.caller, &[]))
 }
 
 /// Treats a missing secret or version as success.
-pub(super) fn unless_nothing(changed: Result<(), OperationError>) -> Result<(), Refusal> {
+pub(super) fn ignore_not_found(changed: Result<(), OperationError>) -> Result<(), Refusal> {
     match changed {
         Ok(()) | Err(OperationError::NotFound | OperationError::VersionNotFound) => Ok(()),
         Err(error) => Err(error.into()),

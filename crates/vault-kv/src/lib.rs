@@ -36,7 +36,7 @@ use conclave_service::mounts::Engine;
 use conclave_vault::{
     backend::Backend,
     fields::SNAPSHOT_FIELDS,
-    routes::{At, Terms},
+    routes::{At, RouteOptions},
 };
 use request_fields::{DATA, EXCLUDE_DELETED, SUBKEYS, VERSIONS};
 
@@ -44,7 +44,7 @@ use request_fields::{DATA, EXCLUDE_DELETED, SUBKEYS, VERSIONS};
 pub static V1: Backend = Backend {
     secret_name: v1_secret_name,
     trailing_slash_is_significant: true,
-    ..Backend::new(Engine::KvV1, "kv1", first_version)
+    ..Backend::new(Engine::KvV1, "kv1", v1_routes)
 };
 
 /// Version 2 of the KV engine.
@@ -57,7 +57,7 @@ pub static V2: Backend = Backend {
             .is_some_and(|data| data.object_in("data").is_some())
     },
     trailing_slash_is_significant: true,
-    ..Backend::new(Engine::KvV2, "kv2", second_version)
+    ..Backend::new(Engine::KvV2, "kv2", v2_routes)
 };
 
 fn v1_secret_name(path: &str) -> Option<&str> {
@@ -80,7 +80,7 @@ const SECRETS: [&str; 7] = [
     "destroy",
 ];
 
-fn first_version() -> Vec<(&'static str, At)> {
+fn v1_routes() -> Vec<(&'static str, At)> {
     use Action::{Delete, Get, List, Put};
     let all = || {
         At::new("Which secrets there are.")
@@ -101,12 +101,12 @@ fn first_version() -> Vec<(&'static str, At)> {
                 .delete(Delete, v1::delete)
                 .fields(&SNAPSHOT_FIELDS)
                 .with_data_body()
-                .on(Terms::MAKES_SECRETS),
+                .with_options(RouteOptions::CREATES_SECRETS),
         ),
     ]
 }
 
-fn second_version() -> Vec<(&'static str, At)> {
+fn v2_routes() -> Vec<(&'static str, At)> {
     use Action::{Configure, Delete, DeleteVersion, Get, Info, List, Put, Restore};
     let all = |at: At| {
         at.list(List, listing::folder)
@@ -130,7 +130,7 @@ fn second_version() -> Vec<(&'static str, At)> {
                 .delete(DeleteVersion, data::delete)
                 .fields(&DATA)
                 .with_data_body()
-                .on(Terms::MAKES_SECRETS),
+                .with_options(RouteOptions::CREATES_SECRETS),
         ),
         (
             "/kv2/subkeys/{*path}",
@@ -169,7 +169,7 @@ fn second_version() -> Vec<(&'static str, At)> {
                 .patch(Configure, metadata::patch)
                 .delete(Delete, metadata::delete)
                 .fields(&metadata::FIELDS)
-                .on(Terms::MAKES_SECRETS),
+                .with_options(RouteOptions::CREATES_SECRETS),
         ),
         ("/kv2/detailed-metadata", all_in_detail()),
         ("/kv2/detailed-metadata/", all_in_detail()),
@@ -185,7 +185,7 @@ fn second_version() -> Vec<(&'static str, At)> {
             "/kv2/{*path}",
             At::anything("Nothing: paths of version 1 of this API are no paths here.", Info, v1_path_hint::elsewhere)
                 .write(Info, v1_path_hint::written)
-                .on(Terms::UNRECORDED),
+                .with_options(RouteOptions::UNAUDITED),
         ),
     ]
 }

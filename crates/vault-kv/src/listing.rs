@@ -1,6 +1,6 @@
 //! Lists a directory's secrets, or scans all below it, optionally with their metadata.
 
-use super::{metadata::Metadata, request_fields::EXCLUDE_DELETED, secret_path::Named};
+use super::{metadata::Metadata, request_fields::EXCLUDE_DELETED, secret_path::SecretPath};
 use conclave_api::{Answer, Edge};
 use conclave_service::operations::{Caller, Depth, OperationError, PageQuery, Section};
 use conclave_types::name::SecretName;
@@ -33,28 +33,28 @@ enum Info {
 }
 
 /// Lists the direct children of a directory.
-pub(super) async fn folder(call: Call, named: Named) -> Result<Answer, Refusal> {
+pub(super) async fn folder(call: Call, named: SecretPath) -> Result<Answer, Refusal> {
     let keys = keys(&call, &named, Depth::Folder).await?;
     Ok(shown(&call, &keys, None))
 }
 
 /// Lists all secrets below a directory.
-pub(super) async fn all(call: Call, named: Named) -> Result<Answer, Refusal> {
+pub(super) async fn all(call: Call, named: SecretPath) -> Result<Answer, Refusal> {
     let keys = keys(&call, &named, Depth::All).await?;
     Ok(shown(&call, &keys, None))
 }
 
 /// Like [`folder`], with each secret's metadata.
-pub(super) async fn folder_in_detail(call: Call, named: Named) -> Result<Answer, Refusal> {
+pub(super) async fn folder_in_detail(call: Call, named: SecretPath) -> Result<Answer, Refusal> {
     in_detail(&call, &named, Depth::Folder).await
 }
 
 /// Like [`all`], with each secret's metadata.
-pub(super) async fn all_in_detail(call: Call, named: Named) -> Result<Answer, Refusal> {
+pub(super) async fn all_in_detail(call: Call, named: SecretPath) -> Result<Answer, Refusal> {
     in_detail(&call, &named, Depth::All).await
 }
 
-async fn in_detail(call: &Call, named: &Named, depth: Depth) -> Result<Answer, Refusal> {
+async fn in_detail(call: &Call, named: &SecretPath, depth: Depth) -> Result<Answer, Refusal> {
     let keys = keys(call, named, depth).await?;
     let infos = infos(&call.edge, &call.caller, named, &keys).await?;
     Ok(shown(call, &keys, Some(infos)))
@@ -67,7 +67,7 @@ fn shown(call: &Call, keys: &[String], infos: Option<Vec<Info>>) -> Answer {
     envelope::answer(&call.caller, &Keys { keys, key_info })
 }
 
-async fn keys(call: &Call, named: &Named, depth: Depth) -> Result<Vec<String>, Refusal> {
+async fn keys(call: &Call, named: &SecretPath, depth: Depth) -> Result<Vec<String>, Refusal> {
     let limit = listing::limit(call)?.unwrap_or(usize::MAX);
     let mut after = query::parameter(call.query(), "after").unwrap_or_default();
     let excludes_deleted = query::flag_in(call.query(), EXCLUDE_DELETED.name)?;
@@ -92,7 +92,7 @@ async fn keys(call: &Call, named: &Named, depth: Depth) -> Result<Vec<String>, R
             break;
         }
     }
-    call.bearer.retain_shown(&mut keys);
+    call.bearer.retain_visible(&mut keys);
     if keys.is_empty() && depth == Depth::Folder {
         return Err(Refusal::Nothing);
     }
@@ -107,9 +107,14 @@ fn has_path(entry: &str) -> bool {
 
 /// The maximum number of keys in a detailed list. Each is a separately audited lookup.
 const INFOS_MAX: usize = 1_000;
-const LOOKS_AT_ONCE: usize = 32;
+const CONCURRENT_LOOKUPS: usize = 32;
 
-async fn infos(edge: &Edge, caller: &Caller, named: &Named, keys: &[String]) -> Result<Vec<Info>, Refusal> {
+async fn infos(
+    edge: &Edge,
+    caller: &Caller,
+    named: &SecretPath,
+    keys: &[String],
+) -> Result<Vec<Info>, Refusal> {
     if keys.len() > INFOS_MAX {
         return Err(invalid(format!(
             "{} keys lie there, and details are given of {INFOS_MAX} at once: ask with `limit`, and go on with `after`",
@@ -117,13 +122,13 @@ async fn infos(edge: &Edge, caller: &Caller, named: &Named, keys: &[String]) -> 
         )));
     }
     let mut infos = Vec::with_capacity(keys.len());
-    for some in keys.chunks(LOOKS_AT_ONCE) {
+    for some in keys.chunks(CONCURRENT_LOOKUPS) {
         infos.extend(try_join_all(some.iter().map(|key| info(edge, caller, named, key))).await?);
     }
     Ok(infos)
 }
 
-async fn info(edge: &Edge, caller: &Caller, named: &Named, key: &str) -> Result<Info, Refusal> {
+async fn info(edge: &Edge, caller: &Caller, named: &SecretPath, key: &str) -> Result<Info, Refusal> {
     if key.ends_with('/') {
         return Ok(Info::Nothing {});
     }

@@ -2,8 +2,8 @@
 
 use super::{
     request_fields::{EXCLUDE_DELETED, PATH},
-    rules::{FIELDS as RULES, METADATA_CAS_REQUIRED, WantedRules},
-    secret_path::Named,
+    rules::{FIELDS as RULES, METADATA_CAS_REQUIRED, VersioningRequest},
+    secret_path::SecretPath,
 };
 use conclave_api::{Answer, Edge};
 use conclave_cluster::model::{EndAction, Version};
@@ -34,17 +34,17 @@ pub(super) struct Metadata {
     metadata_cas_required: bool,
     oldest_version: u32,
     updated_time: String,
-    versions: BTreeMap<u32, OneVersion>,
+    versions: BTreeMap<u32, VersionView>,
 }
 
 #[derive(Serialize)]
-struct OneVersion {
+struct VersionView {
     created_time: String,
     deletion_time: String,
     destroyed: bool,
 }
 
-pub(super) async fn read(call: Call, named: Named) -> Result<Answer, Refusal> {
+pub(super) async fn read(call: Call, named: SecretPath) -> Result<Answer, Refusal> {
     let seen = call
         .edge
         .operations
@@ -54,19 +54,33 @@ pub(super) async fn read(call: Call, named: Named) -> Result<Answer, Refusal> {
 }
 
 /// Replaces the fields that the request sets, and creates the secret if it does not exist.
-pub(super) async fn write(call: Call, named: Named, body: Body) -> Result<Answer, Refusal> {
+pub(super) async fn write(call: Call, named: SecretPath, body: Body) -> Result<Answer, Refusal> {
     let fields = Fields::read(&body)?;
-    configure(&call.edge, &call.caller, &named, &fields, Custom::Replaced).await
+    configure(
+        &call.edge,
+        &call.caller,
+        &named,
+        &fields,
+        CustomMetadataMode::Replaced,
+    )
+    .await
 }
 
 /// Like [`write()`], but merges custom metadata by key, and requires an existing secret.
-pub(super) async fn patch(call: Call, named: Named, body: Body) -> Result<Answer, Refusal> {
+pub(super) async fn patch(call: Call, named: SecretPath, body: Body) -> Result<Answer, Refusal> {
     let fields = Fields::read(&body)?;
-    configure(&call.edge, &call.caller, &named, &fields, Custom::Merged).await
+    configure(
+        &call.edge,
+        &call.caller,
+        &named,
+        &fields,
+        CustomMetadataMode::Merged,
+    )
+    .await
 }
 
 /// Destroys the secret with all its versions.
-pub(super) async fn delete(call: Call, named: Named) -> Result<Answer, Refusal> {
+pub(super) async fn delete(call: Call, named: SecretPath) -> Result<Answer, Refusal> {
     call.edge
         .operations
         .delete(&call.caller, &named.secret()?, call.deadline())
@@ -77,18 +91,18 @@ pub(super) async fn delete(call: Call, named: Named) -> Result<Answer, Refusal> 
 async fn configure(
     edge: &Edge,
     caller: &Caller,
-    named: &Named,
+    named: &SecretPath,
     fields: &Fields,
-    custom: Custom,
+    custom: CustomMetadataMode,
 ) -> Result<Answer, Refusal> {
     let name = named.secret_to_write()?;
-    let wanted = Wanted::read(fields, custom)?;
+    let wanted = MetadataRequest::read(fields, custom)?;
     if wanted.changes_something() {
         let configure = |present: Option<&SecretFacts>| {
             let mut made = wanted.made_of(present, custom)?;
             let before = present.map(|present| &present.metadata.custom);
             let decides = |key: &str| edge.crud.decides_by(key);
-            keep_decisive(before, &mut made.metadata.custom, decides)?;
+            preserve_policy_keys(before, &mut made.metadata.custom, decides)?;
             Ok(made)
         };
         let change = Change::Configure(&configure);
@@ -114,7 +128,7 @@ async fn configure(
 
 /// Preserves the custom metadata that the CRUD API's policy decision point uses. Permission to change
 /// metadata must not become permission to read the value.
-fn keep_decisive(
+fn preserve_policy_keys(
     before: Option<&BTreeMap<String, String>>,
     after: &mut BTreeMap<String, String>,
     decides: impl Fn(&str) -> bool,
@@ -164,25 +178,25 @@ const METADATA_CAS: &str = "metadata_cas";
 
 /// Whether a request replaces the custom metadata or is merged into it.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Custom {
+enum CustomMetadataMode {
     Replaced,
     Merged,
 }
 
 /// A request to write or patch a secret's metadata.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
-struct Wanted {
-    rules: WantedRules,
+struct MetadataRequest {
+    rules: VersioningRequest,
     custom: Option<Pairs>,
     check_and_set_required: Option<bool>,
     /// `metadata_cas`: the expected metadata version.
     follows: Option<i64>,
 }
 
-impl Wanted {
-    fn read(fields: &Fields, custom: Custom) -> Result<Self, Refusal> {
+impl MetadataRequest {
+    fn read(fields: &Fields, custom: CustomMetadataMode) -> Result<Self, Refusal> {
         let mut pairs = fields.pairs(CUSTOM_METADATA)?;
-        if custom == Custom::Replaced {
+        if custom == CustomMetadataMode::Replaced {
             // Only a patch can remove a key with `null`.
             for value in pairs.iter_mut().flatten().flat_map(BTreeMap::values_mut) {
                 value.get_or_insert_default();
@@ -192,7 +206,7 @@ impl Wanted {
             check_pairs(pairs)?;
         }
         Ok(Self {
-            rules: WantedRules::read(fields)?,
+            rules: VersioningRequest::read(fields)?,
             custom: pairs,
             check_and_set_required: fields.flag(METADATA_CAS_REQUIRED)?,
             follows: fields.integer(METADATA_CAS)?,
@@ -210,11 +224,11 @@ impl Wanted {
     fn made_of(
         &self,
         present: Option<&SecretFacts>,
-        custom: Custom,
+        custom: CustomMetadataMode,
     ) -> Result<Configuration, OperationError> {
         let mut made = match present {
             Some(present) => Configuration::of(present),
-            None if custom == Custom::Merged => return Err(OperationError::NotFound),
+            None if custom == CustomMetadataMode::Merged => return Err(OperationError::NotFound),
             None => Configuration::default(),
         };
         self.check(&made.metadata)?;
@@ -236,19 +250,19 @@ impl Wanted {
             }
         }
         if let Some(pairs) = &self.custom {
-            let said = &mut made.metadata.custom;
+            let supplied = &mut made.metadata.custom;
             // In a patch, `{}` changes nothing and `null` removes all keys.
-            if custom == Custom::Replaced || pairs.is_none() {
-                said.clear();
+            if custom == CustomMetadataMode::Replaced || pairs.is_none() {
+                supplied.clear();
             }
             for (key, value) in pairs.iter().flatten() {
                 match value {
-                    Some(value) => drop(said.insert(key.clone(), value.clone())),
-                    None => drop(said.remove(key)),
+                    Some(value) => drop(supplied.insert(key.clone(), value.clone())),
+                    None => drop(supplied.remove(key)),
                 }
             }
-            if said.len() > PAIRS_MAX {
-                return Err(OperationError::Invalid(too_many_pairs(said.len())));
+            if supplied.len() > PAIRS_MAX {
+                return Err(OperationError::Invalid(too_many_pairs(supplied.len())));
             }
         }
         Ok(made)
@@ -324,13 +338,13 @@ impl From<&Seen> for Metadata {
             updated_time: times::time(secret.changed_ms),
             versions: versions
                 .iter()
-                .map(|version| (version.version.get(), OneVersion::from(version)))
+                .map(|version| (version.version.get(), VersionView::from(version)))
                 .collect(),
         }
     }
 }
 
-impl From<&VersionFacts> for OneVersion {
+impl From<&VersionFacts> for VersionView {
     fn from(version: &VersionFacts) -> Self {
         Self {
             created_time: times::time(version.made_ms),
@@ -346,14 +360,17 @@ mod tests {
     use conclave_cluster::model::SecretId;
     use conclave_types::name::FullName;
 
-    fn wanted(body: &str, custom: Custom) -> Result<Wanted, Refusal> {
-        Wanted::read(&Fields::read(body.as_bytes()).expect("an object"), custom)
+    fn wanted(body: &str, custom: CustomMetadataMode) -> Result<MetadataRequest, Refusal> {
+        MetadataRequest::read(&Fields::read(body.as_bytes()).expect("an object"), custom)
     }
 
     #[test]
     fn pairs_are_bounded() {
         for value in ["\"x\"", r#"{"":"x"}"#, r#"{"a":null}"#, r#"{"a":"b\n"}"#] {
-            let refused = wanted(&format!(r#"{{"custom_metadata":{value}}}"#), Custom::Replaced);
+            let refused = wanted(
+                &format!(r#"{{"custom_metadata":{value}}}"#),
+                CustomMetadataMode::Replaced,
+            );
             assert!(
                 matches!(&refused, Err(Refusal::Field { name, .. }) if *name == CUSTOM_METADATA),
                 "{value}"
@@ -368,8 +385,11 @@ mod tests {
             (metadata.changes, metadata.check_and_set_required) = (changes, check_and_set_required);
             metadata
         };
-        let check =
-            |body: &str, present: SecretMetadata| wanted(body, Custom::Replaced).unwrap().check(&present);
+        let check = |body: &str, present: SecretMetadata| {
+            wanted(body, CustomMetadataMode::Replaced)
+                .unwrap()
+                .check(&present)
+        };
         assert!(check("{}", present(3, false)).is_ok());
         assert!(check("{}", present(3, true)).is_err());
         for (number, follows) in [
@@ -384,7 +404,7 @@ mod tests {
         }
         assert!(check(r#"{"metadata_cas":0}"#, present(0, false)).is_ok());
         assert!(
-            !wanted(r#"{"metadata_cas":1}"#, Custom::Merged)
+            !wanted(r#"{"metadata_cas":1}"#, CustomMetadataMode::Merged)
                 .unwrap()
                 .changes_something()
         );
@@ -407,17 +427,17 @@ mod tests {
             (None, "a=1", Some("a=1")),
         ] {
             let (before, mut made) = (before.map(pairs), pairs(after));
-            let kept = keep_decisive(before.as_ref(), &mut made, |key| key == "owner");
+            let kept = preserve_policy_keys(before.as_ref(), &mut made, |key| key == "owner");
             assert_eq!(kept.ok().map(|()| made), expected.map(pairs), "{after}");
         }
     }
 
     #[test]
     fn pairs_are_replaced_or_merged() {
-        let made = |first: &str, then: &str, custom: Custom| {
-            let mut configuration = wanted(first, Custom::Replaced)
+        let made = |first: &str, then: &str, custom: CustomMetadataMode| {
+            let mut configuration = wanted(first, CustomMetadataMode::Replaced)
                 .unwrap()
-                .made_of(None, Custom::Replaced)
+                .made_of(None, CustomMetadataMode::Replaced)
                 .ok()
                 .unwrap();
             let facts = SecretFacts {
@@ -445,21 +465,31 @@ mod tests {
         };
         let first = r#"{"custom_metadata":{"a":"1","b":"2"}}"#;
         let then = r#"{"custom_metadata":{"b":"3"}}"#;
-        assert_eq!(made(first, then, Custom::Replaced), "b=3");
-        assert_eq!(made(first, then, Custom::Merged), "a=1 b=3");
+        assert_eq!(made(first, then, CustomMetadataMode::Replaced), "b=3");
+        assert_eq!(made(first, then, CustomMetadataMode::Merged), "a=1 b=3");
         assert_eq!(
-            made(first, r#"{"custom_metadata":{"a":null}}"#, Custom::Merged),
+            made(
+                first,
+                r#"{"custom_metadata":{"a":null}}"#,
+                CustomMetadataMode::Merged
+            ),
             "b=2"
         );
-        assert_eq!(made(first, r#"{"custom_metadata":null}"#, Custom::Merged), "");
+        assert_eq!(
+            made(first, r#"{"custom_metadata":null}"#, CustomMetadataMode::Merged),
+            ""
+        );
         // `vault kv metadata patch` always sends it.
         let nothing = r#"{"max_versions":5,"custom_metadata":{}}"#;
-        assert_eq!(made(first, nothing, Custom::Merged), "a=1 b=2");
-        assert_eq!(made(first, nothing, Custom::Replaced), "");
-        assert_eq!(made(first, r#"{"cas_required":true}"#, Custom::Merged), "a=1 b=2");
-        let absent = wanted(then, Custom::Merged)
+        assert_eq!(made(first, nothing, CustomMetadataMode::Merged), "a=1 b=2");
+        assert_eq!(made(first, nothing, CustomMetadataMode::Replaced), "");
+        assert_eq!(
+            made(first, r#"{"cas_required":true}"#, CustomMetadataMode::Merged),
+            "a=1 b=2"
+        );
+        let absent = wanted(then, CustomMetadataMode::Merged)
             .unwrap()
-            .made_of(None, Custom::Merged);
+            .made_of(None, CustomMetadataMode::Merged);
         assert!(matches!(absent, Err(OperationError::NotFound)));
     }
 }

@@ -34,14 +34,14 @@ pub(super) const METADATA_CAS_REQUIRED: &str = "metadata_cas_required";
 
 /// The versioning settings in a request. `None` means that a field is not set.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
-pub(super) struct WantedRules {
+pub(super) struct VersioningRequest {
     /// `Some(None)` removes the limit.
     pub(super) keep_versions: Option<Option<u32>>,
     pub(super) check_and_set_required: Option<bool>,
     pub(super) lifetime_ms: Option<Option<u64>>,
 }
 
-impl WantedRules {
+impl VersioningRequest {
     pub(super) fn read(fields: &Fields) -> Result<Self, Refusal> {
         Ok(Self {
             keep_versions: VersionLimit::parse(fields, MAX_VERSIONS)?,
@@ -104,16 +104,16 @@ mod tests {
     fn rules_are_read_and_bounded() {
         let read = |body: &str| {
             let fields = Fields::read(body.as_bytes()).expect("an object");
-            WantedRules::read(&fields)
+            VersioningRequest::read(&fields)
         };
         let all = r#"{"max_versions":3,"cas_required":true,"delete_version_after":"90s"}"#;
-        let rules = WantedRules {
+        let rules = VersioningRequest {
             keep_versions: Some(Some(3)),
             check_and_set_required: Some(true),
             lifetime_ms: Some(Some(90_000)),
         };
         assert_eq!(read(all).unwrap(), rules);
-        let none = WantedRules {
+        let none = VersioningRequest {
             keep_versions: Some(None),
             check_and_set_required: None,
             lifetime_ms: Some(None),
@@ -122,7 +122,7 @@ mod tests {
             read(r#"{"max_versions":0,"delete_version_after":"0s"}"#).unwrap(),
             none
         );
-        assert_eq!(read("{}").unwrap(), WantedRules::default());
+        assert_eq!(read("{}").unwrap(), VersioningRequest::default());
         for (field, value) in [
             (MAX_VERSIONS, "-1"),
             (MAX_VERSIONS, "\"many\""),

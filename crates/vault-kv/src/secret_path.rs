@@ -2,17 +2,17 @@
 
 use axum::extract::FromRequestParts;
 use conclave_types::name::{FullName, SecretName, StorePath};
-use conclave_vault::{address::Way, errors::Refusal};
+use conclave_vault::{address::RequestTarget, errors::Refusal};
 use hyper::http::request::Parts;
 
 /// A secret or directory in a KV mount.
-pub(super) struct Named {
+pub(super) struct SecretPath {
     pub(super) store: StorePath,
     /// Empty for the root of the mount.
     name: String,
 }
 
-impl Named {
+impl SecretPath {
     /// The path as a secret's name.
     pub(super) fn secret(&self) -> Result<FullName, Refusal> {
         let name = SecretName::new(self.name.as_str());
@@ -37,15 +37,15 @@ impl Named {
     }
 }
 
-impl<S: Send + Sync> FromRequestParts<S> for Named {
+impl<S: Send + Sync> FromRequestParts<S> for SecretPath {
     type Rejection = Refusal;
 
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Refusal> {
-        let way = Way::of(&parts.extensions);
-        let (Some(mounted), Some(rest)) = (&way.mounted, way.rest()) else {
+        let target = RequestTarget::of(&parts.extensions);
+        let (Some(mounted), Some(rest)) = (&target.mounted, target.rest()) else {
             return Err(Refusal::UnsupportedPath);
         };
-        let name = (way.backend.secret_name)(rest).unwrap_or_default();
+        let name = (target.backend.secret_name)(rest).unwrap_or_default();
         if name.contains(char::is_control) {
             return Err(Refusal::field("path", "it contains a control character"));
         }

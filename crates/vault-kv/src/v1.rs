@@ -1,6 +1,6 @@
 //! The KV v1 handlers. A secret has one value, and a write destroys the previous one.
 
-use super::secret_path::Named;
+use super::secret_path::SecretPath;
 use conclave_api::Answer;
 use conclave_cluster::command::Which;
 use conclave_service::{
@@ -14,7 +14,7 @@ use std::time::Duration;
 /// A write activates the new version and retains only that one.
 const RULES: Rules = Rules::activating(Some(1));
 
-pub(super) async fn read(call: Call, named: Named) -> Result<Answer, Refusal> {
+pub(super) async fn read(call: Call, named: SecretPath) -> Result<Answer, Refusal> {
     let name = named.secret()?;
     let found = call
         .edge
@@ -23,9 +23,9 @@ pub(super) async fn read(call: Call, named: Named) -> Result<Answer, Refusal> {
         .await?;
     let object = Object::of_value(&found.value);
     let lease = lease(&object, &call.address.mounted.mount.config);
-    Ok(envelope::answer_for(
+    Ok(envelope::answer_with_lease(
         &call.caller,
-        &envelope::AsItIs::new(&object),
+        &envelope::RawObject::new(&object),
         lease,
     ))
 }
@@ -35,7 +35,7 @@ pub(super) async fn nothing() -> Refusal {
     Refusal::Nothing
 }
 
-pub(super) async fn write(call: Call, named: Named, body: Body) -> Result<Answer, Refusal> {
+pub(super) async fn write(call: Call, named: SecretPath, body: Body) -> Result<Answer, Refusal> {
     let name = named.secret_to_write()?;
     let object = body.to_data()?;
     let value = New::Value(object.into_value());
@@ -46,7 +46,7 @@ pub(super) async fn write(call: Call, named: Named, body: Body) -> Result<Answer
     Ok(envelope::done(&call.caller, &[]))
 }
 
-pub(super) async fn delete(call: Call, named: Named) -> Result<Answer, Refusal> {
+pub(super) async fn delete(call: Call, named: SecretPath) -> Result<Answer, Refusal> {
     call.edge
         .operations
         .delete(&call.caller, &named.secret()?, call.deadline())
@@ -56,12 +56,12 @@ pub(super) async fn delete(call: Call, named: Named) -> Result<Answer, Refusal> 
 
 /// The `lease_duration` of a read: the secret's `ttl` or `lease` field, or otherwise the mount's default TTL.
 fn lease(object: &Object, config: &Config) -> Duration {
-    let said = object.field("ttl").or_else(|| object.field("lease"));
-    let said = said.and_then(|said| match object::text_of(said) {
-        Some(said) => times::duration(&said),
-        None => times::duration(said),
+    let supplied = object.field("ttl").or_else(|| object.field("lease"));
+    let supplied = supplied.and_then(|supplied| match object::text_of(supplied) {
+        Some(supplied) => times::duration(&supplied),
+        None => times::duration(supplied),
     });
-    match said {
+    match supplied {
         Some((false, lease)) => lease,
         _ if config.default_lease_ttl > 0 => Duration::from_secs(config.default_lease_ttl),
         _ => DEFAULT_LEASE,

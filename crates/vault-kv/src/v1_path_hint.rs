@@ -11,17 +11,17 @@ pub(super) async fn elsewhere(call: Call) -> Answer {
         return at_the_root(call).await;
     }
     // Clients match the first sentence, and then retry below `data/`.
-    let said = format!(
+    let supplied = format!(
         "Invalid path for a versioned K/V secrets engine. Values lie below {}data/; `vault kv` finds them by itself.",
         call.address.mount_path()
     );
-    envelope::nothing_but(&call.caller, said)
+    envelope::not_found_with_warning(&call.caller, supplied)
 }
 
 /// The root of a KV v2 mount can only be listed.
 pub(super) async fn at_the_root(call: Call) -> Answer {
-    let said = "Non-listing operations on the root of a K/V v2 mount are not supported.";
-    envelope::nothing_but(&call.caller, said.to_owned())
+    let supplied = "Non-listing operations on the root of a K/V v2 mount are not supported.";
+    envelope::not_found_with_warning(&call.caller, supplied.to_owned())
 }
 
 pub(super) async fn written(call: Call) -> Result<Answer, Refusal> {

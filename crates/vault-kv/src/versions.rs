@@ -1,27 +1,27 @@
 //! The KV v2 `delete/`, `undelete/` and `destroy/` routes, which act on the versions that a request lists.
 
-use super::{data, request_fields::VERSIONS, secret_path::Named};
+use super::{data, request_fields::VERSIONS, secret_path::SecretPath};
 use conclave_api::Answer;
 use conclave_cluster::model::Version;
 use conclave_service::operations::{Change, Versions};
 use conclave_vault::{body::Body, call::Call, envelope, errors::Refusal, fields::Fields};
 
-pub(super) async fn delete(call: Call, named: Named, body: Body) -> Result<Answer, Refusal> {
+pub(super) async fn delete(call: Call, named: SecretPath, body: Body) -> Result<Answer, Refusal> {
     let to_deleted = |versions| Change::Delete(Versions::Numbered(versions));
     change(&call, &named, &body, to_deleted).await
 }
 
-pub(super) async fn undelete(call: Call, named: Named, body: Body) -> Result<Answer, Refusal> {
+pub(super) async fn undelete(call: Call, named: SecretPath, body: Body) -> Result<Answer, Refusal> {
     change(&call, &named, &body, Change::Undelete).await
 }
 
-pub(super) async fn destroy(call: Call, named: Named, body: Body) -> Result<Answer, Refusal> {
+pub(super) async fn destroy(call: Call, named: SecretPath, body: Body) -> Result<Answer, Refusal> {
     change(&call, &named, &body, Change::Destroy).await
 }
 
 async fn change(
     call: &Call,
-    named: &Named,
+    named: &SecretPath,
     body: &Body,
     to: impl FnOnce(Vec<Version>) -> Change<'static>,
 ) -> Result<Answer, Refusal> {
@@ -34,7 +34,7 @@ async fn change(
             .operations
             .change(&call.caller, &name, to(versions), call.deadline())
             .await;
-        data::unless_nothing(changed)?;
+        data::ignore_not_found(changed)?;
     }
     Ok(envelope::done(&call.caller, &fields.warnings(&VERSIONS)))
 }

@@ -22,7 +22,7 @@ use std::{
 };
 
 /// The merged policies of a token.
-pub struct Acl(Rights);
+pub struct Acl(AclKind);
 
 /// A policy that a token has, with its namespace and template options.
 #[derive(Clone, Copy)]
@@ -33,7 +33,7 @@ pub struct Granted<'a> {
     pub filling: Filling,
 }
 
-enum Rights {
+enum AclKind {
     /// Allows everything in a namespace and its descendants.
     Root(NamespacePath),
     Ruled(Rules),
@@ -55,7 +55,7 @@ type ByPath = BTreeMap<String, Rule>;
 impl Acl {
     /// The ACL of the `root` policy, which is never combined with others.
     pub fn root(namespace: &NamespacePath) -> Self {
-        Self(Rights::Root(namespace.clone()))
+        Self(AclKind::Root(namespace.clone()))
     }
 
     /// Merges policies. Rules that have expired, or whose templates cannot be filled for this identity, are
@@ -85,14 +85,14 @@ impl Acl {
             let folded = folded.iter().map(|(path, rule)| (&**path, *rule));
             rules.folded = Some(Rules::of(folded).into());
         }
-        Self(Rights::Ruled(rules))
+        Self(AclKind::Ruled(rules))
     }
 
     /// The last millisecond in which this ACL is valid. After that, one of its rules has expired.
     pub fn valid_until_ms(&self) -> Option<u64> {
         match &self.0 {
-            Rights::Root(_) => None,
-            Rights::Ruled(rules) => rules.valid_until_ms,
+            AclKind::Root(_) => None,
+            AclKind::Ruled(rules) => rules.valid_until_ms,
         }
     }
 
@@ -100,11 +100,11 @@ impl Acl {
     /// read the body yet.
     pub fn might(&self, namespace: &NamespacePath, path: &str, operation: Operation) -> bool {
         match (&self.0, operation.capability()) {
-            (Rights::Root(root), _) => is_within(root, namespace),
-            (Rights::Ruled(_), None) => true,
-            (Rights::Ruled(rules), Some(needed)) => {
+            (AclKind::Root(root), _) => is_within(root, namespace),
+            (AclKind::Ruled(_), None) => true,
+            (AclKind::Ruled(rules), Some(needed)) => {
                 let (rules, path) = rules.about(namespace, path);
-                let rule = rules.decisive(&path, operation.is_listing());
+                let rule = rules.deciding_rule(&path, operation.is_listing());
                 let second = rules.second_list_rule(&path).filter(|_| operation.is_listing());
                 let permits = |rule: &Rule| rule.capabilities().contains(needed);
                 rule.is_some_and(permits) && second.is_none_or(permits)
@@ -115,13 +115,13 @@ impl Acl {
     /// Evaluates a request. Returns `None` if it is denied.
     pub fn decide(&self, request: &Request<'_>) -> Option<Allowed<'_>> {
         let rules = match &self.0 {
-            Rights::Root(root) => return is_within(root, request.namespace).then_some(Allowed::EVERYTHING),
-            Rights::Ruled(_) if request.operation == Operation::Help => return Some(Allowed::EVERYTHING),
-            Rights::Ruled(rules) => rules,
+            AclKind::Root(root) => return is_within(root, request.namespace).then_some(Allowed::EVERYTHING),
+            AclKind::Ruled(_) if request.operation == Operation::Help => return Some(Allowed::EVERYTHING),
+            AclKind::Ruled(rules) => rules,
         };
         let (rules, path) = rules.about(request.namespace, request.path);
         let is_listing = request.operation.is_listing();
-        let allowed = rules.decisive(&path, is_listing)?.decide(request)?;
+        let allowed = rules.deciding_rule(&path, is_listing)?.decide(request)?;
         match rules.second_list_rule(&path).filter(|_| is_listing) {
             Some(second) => Some(allowed.and(second.decide(request)?)),
             None => Some(allowed),
@@ -131,11 +131,11 @@ impl Acl {
     /// The capabilities on a path, by Vault's names: `deny` for none and `root` for all.
     pub fn capabilities(&self, namespace: &NamespacePath, path: &str) -> Vec<&'static str> {
         match &self.0 {
-            Rights::Root(root) if is_within(root, namespace) => vec!["root"],
-            Rights::Root(_) => vec![Rule::DENY],
-            Rights::Ruled(rules) => {
+            AclKind::Root(root) if is_within(root, namespace) => vec!["root"],
+            AclKind::Root(_) => vec![Rule::DENY],
+            AclKind::Ruled(rules) => {
                 let (rules, path) = rules.about(namespace, path);
-                let mut granted = names(rules.decisive(&path, true));
+                let mut granted = names(rules.deciding_rule(&path, true));
                 if let Some(second) = rules.second_list_rule(&path) {
                     let also = second.capabilities().names();
                     granted.retain(|name| !matches!(*name, "list" | "scan") || also.contains(name));
@@ -151,7 +151,7 @@ impl Acl {
 
     /// The capabilities of the exact paths, then those of the prefixes. `None` for the `root` policy.
     pub fn named(&self) -> Option<[BTreeMap<&str, Vec<&'static str>>; 2]> {
-        let Rights::Ruled(rules) = &self.0 else {
+        let AclKind::Ruled(rules) = &self.0 else {
             return None;
         };
         Some([&rules.exact, &rules.prefixes].map(|rules| {
@@ -165,8 +165,8 @@ impl Acl {
     /// Whether any capability applies at or below a mount's path, which ends in a slash.
     pub fn reaches(&self, namespace: &NamespacePath, mount: &str) -> bool {
         let rules = match &self.0 {
-            Rights::Root(root) => return is_within(root, namespace),
-            Rights::Ruled(rules) => rules,
+            AclKind::Root(root) => return is_within(root, namespace),
+            AclKind::Ruled(rules) => rules,
         };
         let (rules, mount) = rules.about(namespace, mount);
         let mount: &str = &mount;
@@ -177,7 +177,7 @@ impl Acl {
             below.any(|(_, rule)| allows(rule))
         };
         let wildcards = &rules.wildcards;
-        rules.decisive(mount, true).is_some_and(allows)
+        rules.deciding_rule(mount, true).is_some_and(allows)
             || allow_below(&rules.exact)
             || allow_below(&rules.prefixes)
             || wildcards
@@ -265,7 +265,7 @@ impl Rules {
     }
 
     /// The most specific rule for a path. For a list, a rule matches with or without the trailing slash.
-    fn decisive(&self, path: &str, is_listing: bool) -> Option<&Rule> {
+    fn deciding_rule(&self, path: &str, is_listing: bool) -> Option<&Rule> {
         let bare = path.strip_suffix('/').filter(|_| is_listing);
         let exact = |path: &str| self.exact.get(path);
         exact(path)
@@ -758,7 +758,7 @@ mod tests {
     type Plain = (String, Option<Vec<&'static str>>);
 
     /// The reference model: applies Vault's five documented priority criteria to every pair of rules.
-    fn plainly(rules: &[Plain], path: &str) -> Vec<&'static str> {
+    fn reference_capabilities(rules: &[Plain], path: &str) -> Vec<&'static str> {
         let bare = path.strip_suffix('/').unwrap_or(path);
         let has_wildcard = |pattern: &str| pattern.contains(['+', '*']);
         let exact = |path: &str| {
@@ -777,24 +777,24 @@ mod tests {
         };
         let inexact = |path: &str| {
             let matching = rules.iter().filter(|(pattern, _)| {
-                has_wildcard(pattern) && plainly_matches(pattern.as_bytes(), path.as_bytes(), true)
+                has_wildcard(pattern) && reference_matches(pattern.as_bytes(), path.as_bytes(), true)
             });
             matching.max_by_key(|(pattern, _)| (specificity(pattern), pattern.clone()))
         };
-        let granted = |decisive: &str| -> Vec<&'static str> {
-            let same = || rules.iter().filter(|(pattern, _)| pattern == decisive);
+        let granted = |deciding_rule: &str| -> Vec<&'static str> {
+            let same = || rules.iter().filter(|(pattern, _)| pattern == deciding_rule);
             if same().any(|(_, names)| names.is_none()) {
                 return Vec::new();
             }
             same().filter_map(|(_, names)| names.clone()).flatten().collect()
         };
-        let Some((decisive, _)) = exact(path).or(exact(bare)).or(inexact(path)).or(inexact(bare)) else {
+        let Some((deciding_rule, _)) = exact(path).or(exact(bare)).or(inexact(path)).or(inexact(bare)) else {
             return vec!["deny"];
         };
-        let mut names = granted(decisive);
+        let mut names = granted(deciding_rule);
         if let Some((second, _)) = inexact(bare)
-            && has_wildcard(decisive)
-            && specificity(second) > specificity(decisive)
+            && has_wildcard(deciding_rule)
+            && specificity(second) > specificity(deciding_rule)
             && !granted(second).contains(&"list")
         {
             names.retain(|name| *name != "list");
@@ -805,16 +805,16 @@ mod tests {
     }
 
     /// Matches byte by byte, trying every segment length for a `+`.
-    fn plainly_matches(pattern: &[u8], path: &[u8], begins_part: bool) -> bool {
+    fn reference_matches(pattern: &[u8], path: &[u8], begins_part: bool) -> bool {
         match pattern {
             [] => path.is_empty(),
             [b'*'] => true,
             [b'+', rest @ ..] if begins_part => {
                 let part = path.iter().take_while(|byte| **byte != b'/').count();
-                (0..=part).any(|length| plainly_matches(rest, &path[length..], false))
+                (0..=part).any(|length| reference_matches(rest, &path[length..], false))
             }
             [first, rest @ ..] => {
-                path.first() == Some(first) && plainly_matches(rest, &path[1..], *first == b'/')
+                path.first() == Some(first) && reference_matches(rest, &path[1..], *first == b'/')
             }
         }
     }
@@ -835,7 +835,7 @@ mod tests {
             let texts: Vec<&str> = texts.iter().map(String::as_str).collect();
             let acl = acl(&texts);
             for path in paths {
-                prop_assert_eq!(acl.capabilities(&ROOT, &path), plainly(&rules, &path), "{}", path);
+                prop_assert_eq!(acl.capabilities(&ROOT, &path), reference_capabilities(&rules, &path), "{}", path);
             }
         }
     }

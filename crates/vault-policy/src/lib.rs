@@ -135,7 +135,7 @@ mod tests {
 
     #[test]
     fn a_fault_has_its_place() {
-        for (text, said) in [
+        for (text, supplied) in [
             ("path \"é\" [", "line 1, column 10: expected `=` or `{`"),
             ("\u{feff}path \"a\" {\r\n  é: 1\r\n}", "line 2, column 4: "),
             ("path \"a\" {", "line 1, column 11: expected a name"),
@@ -143,7 +143,7 @@ mod tests {
             ("bad = 1", "line 1, column 1: unknown key"),
         ] {
             let error = error(text);
-            assert!(error.starts_with(said), "{error}");
+            assert!(error.starts_with(supplied), "{error}");
         }
     }
 

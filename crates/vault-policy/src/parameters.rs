@@ -32,7 +32,7 @@ pub struct TypedBody<'a> {
 
 /// One parameter's value.
 #[derive(Clone, Copy)]
-pub(super) enum Given<'a> {
+pub(super) enum ParameterValue<'a> {
     /// As JSON without white space.
     Json(&'a str),
     Text(&'a str),
@@ -40,14 +40,14 @@ pub(super) enum Given<'a> {
 
 impl Parameters<'_> {
     /// Whether `is_right` holds for the name and value of every parameter.
-    pub(super) fn all(&self, mut is_right: impl FnMut(&str, Given<'_>) -> bool) -> bool {
+    pub(super) fn all(&self, mut is_right: impl FnMut(&str, ParameterValue<'_>) -> bool) -> bool {
         match self {
             Self::None => true,
             Self::Body(object) | Self::Typed(TypedBody { object, .. }) => object
                 .fields()
-                .all(|(name, value)| is_right(&name, Given::Json(value))),
+                .all(|(name, value)| is_right(&name, ParameterValue::Json(value))),
             Self::Query(query) => form_urlencoded::parse(query.as_bytes())
-                .all(|(name, value)| is_right(&name, Given::Text(&value))),
+                .all(|(name, value)| is_right(&name, ParameterValue::Text(&value))),
         }
     }
 
@@ -74,10 +74,10 @@ impl Parameters<'_> {
         self.all(|name, value| {
             if name == wanted {
                 found = Some(match value {
-                    Given::Json(json) => {
+                    ParameterValue::Json(json) => {
                         object::text_of(json).map_or_else(|| json.to_owned(), |text| text.to_string())
                     }
-                    Given::Text(text) => text.to_owned(),
+                    ParameterValue::Text(text) => text.to_owned(),
                 });
             }
             found.is_none()
@@ -86,7 +86,7 @@ impl Parameters<'_> {
     }
 }
 
-impl Given<'_> {
+impl ParameterValue<'_> {
     /// Its text, if it is a string.
     pub(super) fn string(&self) -> Option<Zeroizing<String>> {
         match *self {

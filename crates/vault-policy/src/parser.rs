@@ -212,7 +212,7 @@ mod tests {
 
     #[test]
     fn what_is_expected_is_said() {
-        for (text, said) in [
+        for (text, supplied) in [
             ("a", "1 expected `=`"),
             ("a =", "3 expected a value"),
             ("a = b", "4 expected a value; text"),
@@ -223,7 +223,7 @@ mod tests {
             ("true = 1", "0 expected a name"),
         ] {
             let error = read(text).unwrap_err();
-            assert!(error.starts_with(said), "{text}: {error}");
+            assert!(error.starts_with(supplied), "{text}: {error}");
         }
     }
 

@@ -108,7 +108,7 @@ impl Permissions {
         let limit = match request.operation {
             Operation::List | Operation::Scan => self.limit(&request.parameters)?,
             Operation::Delete => None,
-            _ if self.are_kept_by(&request.parameters) => None,
+            _ if self.allow_parameters(&request.parameters) => None,
             _ => return None,
         };
         Some(Allowed {
@@ -129,7 +129,7 @@ impl Permissions {
     }
 
     /// Whether the parameters satisfy the required, allowed and denied lists.
-    fn are_kept_by(&self, parameters: &Parameters<'_>) -> bool {
+    fn allow_parameters(&self, parameters: &Parameters<'_>) -> bool {
         if !self.required.iter().all(|name| parameters.has(name)) {
             return false;
         }

@@ -35,14 +35,14 @@ pub(super) fn read(fields: Vec<Field>) -> Result<Vec<PathRule>, Fault> {
         match name.as_str() {
             "path" => {
                 for path in objects(node)?.into_iter().flatten() {
-                    for said in objects(path.node)? {
+                    for supplied in objects(path.node)? {
                         if rules.len() == RULES_MAX {
                             return Err(Fault::at(
                                 path.at,
                                 format!("a policy has no more than {RULES_MAX} paths"),
                             ));
                         }
-                        rules.push(rule(path.at, &path.name, said)?);
+                        rules.push(rule(path.at, &path.name, supplied)?);
                     }
                 }
             }
@@ -251,7 +251,7 @@ fn values(node: Node, into: &mut Values) -> Result<(), Fault> {
 /// `None`: no limit.
 fn duration(node: Node) -> Result<Option<Duration>, Fault> {
     const EXPECTED: &str = "expected a duration like 90s, 12h or 30d, or a number of seconds";
-    let duration = said(node, EXPECTED, |text| {
+    let duration = parse_optional(node, EXPECTED, |text| {
         let (is_negative, duration) = field_types::duration(text)?;
         (!is_negative).then_some(duration)
     })?;
@@ -260,7 +260,7 @@ fn duration(node: Node) -> Result<Option<Duration>, Fault> {
 
 fn time_ms(node: Node) -> Result<Option<u64>, Fault> {
     const EXPECTED: &str = "expected a time like 2026-01-31T12:00:00Z, or a number of seconds since 1970";
-    said(node, EXPECTED, |text| {
+    parse_optional(node, EXPECTED, |text| {
         let seconds = || Timestamp::from_second(text.parse().ok()?).ok();
         let time = text.parse().ok().or_else(seconds)?;
         // A time before 1970 has expired too.
@@ -270,12 +270,12 @@ fn time_ms(node: Node) -> Result<Option<u64>, Fault> {
 
 /// `None`: no limit.
 fn page_max(node: Node) -> Result<Option<u64>, Fault> {
-    let max = said(node, "expected a whole number", |text| text.parse().ok())?;
+    let max = parse_optional(node, "expected a whole number", |text| text.parse().ok())?;
     Ok(max.filter(|max| *max != 0))
 }
 
 /// Parses a string value with `read`. An empty string counts as unset.
-fn said<T>(
+fn parse_optional<T>(
     node: Node,
     expected: &'static str,
     read: impl FnOnce(&str) -> Option<T>,
@@ -403,7 +403,7 @@ mod tests {
 
     #[test]
     fn what_is_no_rule_is_refused() {
-        for (text, said) in [
+        for (text, supplied) in [
             ("paths \"a\" {}", "unknown key"),
             ("name {}", "expected text"),
             ("path = 1", "expected an opening brace"),
@@ -447,7 +447,7 @@ mod tests {
             let reason = rules(text)
                 .err()
                 .unwrap_or_else(|| panic!("this was read: {text}"));
-            assert!(reason.starts_with(said), "{text}: {reason}");
+            assert!(reason.starts_with(supplied), "{text}: {reason}");
         }
     }
 }

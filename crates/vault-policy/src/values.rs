@@ -6,7 +6,7 @@
 use super::{
     field_types::{self, Kind},
     lexer::Number,
-    parameters::{Given, matches},
+    parameters::{ParameterValue, matches},
     parser::Value,
 };
 use serde_json::value::RawValue;
@@ -14,7 +14,7 @@ use std::{collections::BTreeSet, iter};
 use zeroize::Zeroizing;
 
 /// Whether an allow rule with these values admits a parameter. `kind` is `None` if the route does not declare it.
-pub(super) fn is_allowed(given: &Given<'_>, kind: Option<Kind>, values: &[Value]) -> bool {
+pub(super) fn is_allowed(given: &ParameterValue<'_>, kind: Option<Kind>, values: &[Value]) -> bool {
     if values.is_empty() {
         return true;
     }
@@ -31,14 +31,15 @@ pub(super) fn is_allowed(given: &Given<'_>, kind: Option<Kind>, values: &[Value]
         // A glob is matched against each item: `app-*` does not admit `app-a,admin`.
         Some(text) => {
             let is_literal = |value: &Value| matches!(value, Value::Text(literal) if *literal == *text);
-            values.iter().any(is_literal) || items(&text).all(|item| Given::Text(item).is_among(values))
+            values.iter().any(is_literal)
+                || items(&text).all(|item| ParameterValue::Text(item).is_among(values))
         }
         None => given.is_among(values),
     }
 }
 
 /// Whether a deny rule with these values matches a parameter. `kind` is `None` if the route does not declare it.
-pub(super) fn is_denied(given: &Given<'_>, kind: Option<Kind>, values: &[Value]) -> bool {
+pub(super) fn is_denied(given: &ParameterValue<'_>, kind: Option<Kind>, values: &[Value]) -> bool {
     if given.is_among(values) {
         return true;
     }
@@ -70,12 +71,14 @@ pub(super) fn is_denied(given: &Given<'_>, kind: Option<Kind>, values: &[Value])
 }
 
 /// The elements of a JSON array.
-fn elements<'a>(given: &Given<'a>) -> Option<Vec<Given<'a>>> {
-    let Given::Json(json) = *given else { return None };
+fn elements<'a>(given: &ParameterValue<'a>) -> Option<Vec<ParameterValue<'a>>> {
+    let ParameterValue::Json(json) = *given else {
+        return None;
+    };
     let list: Vec<&RawValue> = serde_json::from_str(json).ok()?;
     Some(
         list.into_iter()
-            .map(|element| Given::Json(element.get()))
+            .map(|element| ParameterValue::Json(element.get()))
             .collect(),
     )
 }
@@ -86,13 +89,15 @@ fn items(text: &str) -> impl Iterator<Item = &str> {
 }
 
 /// A scalar parameter as text. Declared fields are compared in lowercase, because handlers lowercase most names.
-fn given_text(given: &Given<'_>, kind: Option<Kind>) -> Option<Zeroizing<String>> {
+fn given_text(given: &ParameterValue<'_>, kind: Option<Kind>) -> Option<Zeroizing<String>> {
     let text = match *given {
         // Handlers read it as 0 or false.
-        Given::Json("null") if matches!(kind, Some(Kind::Integer | Kind::Flag)) => Zeroizing::default(),
-        Given::Json("null") => return None,
-        Given::Json(json) => field_types::plain(json)?,
-        Given::Text(text) => Zeroizing::new(text.to_owned()),
+        ParameterValue::Json("null") if matches!(kind, Some(Kind::Integer | Kind::Flag)) => {
+            Zeroizing::default()
+        }
+        ParameterValue::Json("null") => return None,
+        ParameterValue::Json(json) => field_types::plain(json)?,
+        ParameterValue::Text(text) => Zeroizing::new(text.to_owned()),
     };
     Some(if kind.is_some() {
         Zeroizing::new(text.to_lowercase())
@@ -169,7 +174,7 @@ mod tests {
             (None, "[]", "{}", true),
         ] {
             assert_eq!(
-                is_denied(&Given::Json(json), kind, &values(list)),
+                is_denied(&ParameterValue::Json(json), kind, &values(list)),
                 expected,
                 "{list} {json}"
             );
@@ -194,7 +199,7 @@ mod tests {
             (Some(Kind::Text), r#"["a", "b"]"#, r#""a,b""#, false),
         ] {
             assert_eq!(
-                is_allowed(&Given::Json(json), kind, &values(list)),
+                is_allowed(&ParameterValue::Json(json), kind, &values(list)),
                 expected,
                 "{list} {json}"
             );

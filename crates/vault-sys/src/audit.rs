@@ -11,7 +11,7 @@ use conclave_vault::{
     errors::{Refusal, invalid},
     fields::Fields,
     paths::Rest,
-    routes::{At, Kind, Terms, field},
+    routes::{At, Kind, RouteOptions, field},
 };
 use hyper::StatusCode;
 use serde_json::json;
@@ -22,13 +22,13 @@ const DEVICE: &str = "conclave/";
 pub(super) fn routes() -> Vec<(&'static str, At)> {
     use Action::{Info, Put};
     let all = || {
-        let terms = Terms {
-            leaves_no_record: true,
-            ..Terms::WANTS_SUDO
+        let terms = RouteOptions {
+            is_unaudited: true,
+            ..RouteOptions::REQUIRES_SUDO
         };
         At::new("The audit devices: one, which is always on.")
             .read(Info, devices)
-            .on(terms)
+            .with_options(terms)
             .only_in_root()
     };
     vec![
@@ -45,7 +45,7 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
                     field("options", Kind::Pairs, "No device can be added.").rejected_by_handler(),
                     field("local", Kind::Flag, "No device can be added.").rejected_by_handler(),
                 ])
-                .on(Terms::WANTS_SUDO)
+                .with_options(RouteOptions::REQUIRES_SUDO)
                 .only_in_root(),
         ),
         (
@@ -66,7 +66,7 @@ async fn devices(call: Call) -> Answer {
         "options": {},
         "local": false,
     });
-    envelope::answer_on_top(&call.caller, &json!({ DEVICE: device }))
+    envelope::answer_flattened(&call.caller, &json!({ DEVICE: device }))
 }
 
 async fn enable(_: Call) -> Refusal {
@@ -97,8 +97,9 @@ async fn hash(call: Call, path: Rest, body: Body) -> Result<Answer, Refusal> {
     if !is_device(&path) {
         return Err(invalid(format!("unknown audit backend {:?}", path.as_str())));
     }
-    call.look("what stands for a text in audit records").await?;
+    call.audit_lookup("what stands for a text in audit records")
+        .await?;
     let keyring = call.edge.sealer.keyring().map_err(OperationError::from)?;
     let hash = stream::hashed(&keyring, &input);
-    Ok(envelope::answer_on_top(&call.caller, &json!({ "hash": hash })))
+    Ok(envelope::answer_flattened(&call.caller, &json!({ "hash": hash })))
 }

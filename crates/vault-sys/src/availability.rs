@@ -7,7 +7,7 @@ use conclave_vault::{
     call::Call,
     envelope,
     errors::Refusal,
-    routes::{At, Terms},
+    routes::{At, RouteOptions},
     times,
     version::VERSION,
 };
@@ -27,14 +27,14 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
             "/sys/step-down",
             At::new("Hands the lead over to another node.")
                 .write(Operate, step_down)
-                .on(Terms::WANTS_SUDO)
+                .with_options(RouteOptions::REQUIRES_SUDO)
                 .only_in_root(),
         ),
     ]
 }
 
 /// The timeout for a leadership transfer.
-const HAND_OVER_TIME: Duration = Duration::from_secs(30);
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// `api_address` is empty, because nodes do not know each other's client addresses.
 async fn show(call: Call) -> Result<Answer, Refusal> {
@@ -55,14 +55,17 @@ async fn show(call: Call) -> Result<Answer, Refusal> {
         })
     };
     let nodes: Vec<Value> = members.raft.members.iter().map(shown).collect();
-    Ok(envelope::answer_on_top(&call.caller, &json!({ "nodes": nodes })))
+    Ok(envelope::answer_flattened(
+        &call.caller,
+        &json!({ "nodes": nodes }),
+    ))
 }
 
 /// The leader steps down, whichever node gets the request.
 async fn step_down(call: Call) -> Result<Answer, Refusal> {
     let operator = &call.edge.operator;
     operator
-        .transfer_leadership(&call.caller, None, HAND_OVER_TIME)
+        .transfer_leadership(&call.caller, None, TRANSFER_TIMEOUT)
         .await?;
     Ok(Answer::empty(StatusCode::NO_CONTENT))
 }

@@ -15,7 +15,7 @@ use conclave_vault::{
     errors::{Refusal, invalid},
     fields::Fields,
     policies,
-    routes::{At, Field, Kind, Terms, field},
+    routes::{At, Field, Kind, RouteOptions, field},
 };
 use std::collections::BTreeMap;
 
@@ -36,7 +36,7 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
             At::new("What the own token may do on some paths.")
                 .write(Action::Info, of_self)
                 .fields(&[PATHS, PATH, OWN_TOKEN, NAMESPACE])
-                .on(Terms::UNRECORDED),
+                .with_options(RouteOptions::UNAUDITED),
         ),
         (
             "/sys/capabilities",
@@ -47,14 +47,14 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
                     PATHS,
                     PATH,
                 ])
-                .on(Terms::UNRECORDED),
+                .with_options(RouteOptions::UNAUDITED),
         ),
         (
             "/sys/capabilities-accessor",
             At::new("What a token may do on some paths that is known by its accessor.")
                 .write(Action::Info, of_accessor)
                 .fields(&[field("accessor", Kind::Text, "Its accessor."), PATHS, PATH])
-                .on(Terms::UNRECORDED),
+                .with_options(RouteOptions::UNAUDITED),
         ),
     ]
 }
@@ -72,7 +72,7 @@ pub(super) async fn of_token(call: Call, body: Body) -> Result<Answer, Refusal> 
     let token = fields.string("token")?.filter(|token| !token.is_empty());
     let token = token.ok_or_else(|| invalid("no token found"))?;
     let namespace = &call.address.namespace;
-    if authenticate::is_of_development(&call.edge, &call.arrival, &token) {
+    if authenticate::is_dev_root_token(&call.edge, &call.arrival, &token) {
         return answer(&call, &fields, (namespace, None)).await;
     }
     let by = By::Bearer(token.as_bytes());
@@ -140,5 +140,5 @@ async fn answer(
     if let [path] = paths.as_slice() {
         capabilities.insert("capabilities", of_path(path));
     }
-    Ok(envelope::answer_on_top(&call.caller, &capabilities))
+    Ok(envelope::answer_flattened(&call.caller, &capabilities))
 }

@@ -15,7 +15,7 @@ use conclave_vault::{
     call::Call,
     envelope,
     errors::{Refusal, invalid},
-    routes::{At, Kind, Terms, field},
+    routes::{At, Kind, RouteOptions, field},
 };
 use hyper::{
     Method, StatusCode,
@@ -27,7 +27,11 @@ use hyper::{
 use serde_json::json;
 
 pub(super) fn routes() -> Vec<(&'static str, At)> {
-    let at = |about| At::new(about).on(Terms::WANTS_SUDO).only_in_root();
+    let at = |about| {
+        At::new(about)
+            .with_options(RouteOptions::REQUIRES_SUDO)
+            .only_in_root()
+    };
     let headers = || at("Nothing: no pages are served to which headers could be added.");
     vec![
         (
@@ -77,7 +81,7 @@ const METHODS: &str = "DELETE, GET, LIST, PATCH, POST, PUT, SCAN";
 const MAX_AGE_S: &str = "300";
 
 async fn show(call: Call) -> Result<Answer, Refusal> {
-    call.look("which pages may call").await?;
+    call.audit_lookup("which pages may call").await?;
     let origins = &call.edge.allowed_origins;
     let shown = if origins.is_empty() {
         json!({ "enabled": false })
@@ -90,7 +94,7 @@ async fn show(call: Call) -> Result<Answer, Refusal> {
             "allow_credentials": false,
         })
     };
-    Ok(envelope::answer_on_top(&call.caller, &shown))
+    Ok(envelope::answer_flattened(&call.caller, &shown))
 }
 
 /// Origins cannot be stored in the cluster: they are checked before authentication, also on a sealed node.

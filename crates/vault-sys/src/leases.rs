@@ -18,7 +18,7 @@ use conclave_vault::{
     lease_id::{ID, asked},
     listing::{self, LISTED_MAX},
     query,
-    routes::{At, Field, Kind, Terms, field},
+    routes::{At, Field, Kind, RouteOptions, field},
     times, token_namespace, wrapping,
 };
 use serde_json::json;
@@ -38,13 +38,13 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
     let listed = || {
         At::new("What was lent by paths that begin so.")
             .list(List, list)
-            .on(Terms::WANTS_SUDO)
+            .with_options(RouteOptions::REQUIRES_SUDO)
     };
     let renewed = || {
         At::new("Refuses to renew a token: that is done at `auth/token/renew`.")
             .write(Renew, renew)
             .fields(&[LEASE, INCREMENT])
-            .on(Terms::UNRECORDED)
+            .with_options(RouteOptions::UNAUDITED)
     };
     let revoked = || {
         At::new("Ends a lease, and all that hang on it.")
@@ -55,7 +55,7 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
         At::new("Ends all leases that were asked for by paths that begin so.")
             .write(Revoke, revoke_prefix)
             .fields(&[SYNC])
-            .on(Terms::WANTS_SUDO)
+            .with_options(RouteOptions::REQUIRES_SUDO)
     };
     vec![
         (
@@ -64,7 +64,7 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
                 .write(Info, lookup)
                 .list(List, list)
                 .fields(&[LEASE])
-                .on(Terms::LISTING_WANTS_SUDO),
+                .with_options(RouteOptions::LIST_REQUIRES_SUDO),
         ),
         ("/sys/leases/lookup/", listed()),
         ("/sys/leases/lookup/{*prefix}", listed()),
@@ -84,16 +84,16 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
             "/sys/leases",
             At::new("Leases that cannot be revoked: there are none.")
                 .read(Info, irrevocable)
-                .on(Terms {
-                    leaves_no_record: true,
-                    ..Terms::WANTS_SUDO
+                .with_options(RouteOptions {
+                    is_unaudited: true,
+                    ..RouteOptions::REQUIRES_SUDO
                 }),
         ),
         (
             "/sys/leases/count",
             At::new("How many leases cannot be revoked: none.")
                 .read(Info, irrevocable)
-                .on(Terms::UNRECORDED),
+                .with_options(RouteOptions::UNAUDITED),
         ),
         (
             "/sys/leases/tidy",
@@ -104,7 +104,7 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
 
 /// The last segment of a lease's ID. The path that issued the lease precedes it.
 fn name(lease: LeaseId, address: &Address) -> String {
-    format!("h{lease}{}", token_namespace::ending(&address.namespace))
+    format!("h{lease}{}", token_namespace::id_suffix(&address.namespace))
 }
 
 /// The lease ID in the body or in the path.

@@ -56,7 +56,7 @@ use conclave_vault::{
     backend::{Backend, Backends},
     logins::lockout,
     openapi, policies,
-    routes::{At, Terms, table},
+    routes::{At, RouteOptions, table},
     wrapping,
 };
 use std::sync::Arc;
@@ -92,25 +92,25 @@ fn routes() -> Vec<(&'static str, At)> {
             "/sys/internal/ui/mounts",
             At::new("What is mounted where the token may do anything; without a token, what is shown to everybody.")
                 .read(Info, ui::mounts)
-                .on(Terms::SHOWN_TO_ALL),
+                .with_options(RouteOptions::OPTIONAL_TOKEN),
         ),
         (
             "/sys/internal/ui/mounts/{*path}",
             At::new("What is mounted at a path, or above it.")
                 .read(Info, ui::mount_of_path)
-                .on(Terms::FOR_ALL),
+                .with_options(RouteOptions::ANY_TOKEN),
         ),
         (
             "/sys/internal/ui/namespaces",
             At::new("The namespaces here in which the token may do anything.")
                 .read(Info, ui::namespaces)
-                .on(Terms::FOR_ALL),
+                .with_options(RouteOptions::ANY_TOKEN),
         ),
         (
             "/sys/internal/ui/resultant-acl",
             At::new("What the token's policies come to.")
                 .read(Info, ui::resultant_acl)
-                .on(Terms::SHOWN_TO_ALL),
+                .with_options(RouteOptions::OPTIONAL_TOKEN),
         ),
         openapi::route(),
     ];

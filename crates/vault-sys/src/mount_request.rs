@@ -59,7 +59,7 @@ pub(super) fn fields() -> Vec<Field> {
 }
 
 /// A request that enables or tunes a mount.
-pub(super) struct Wanted {
+pub(super) struct MountRequest {
     kind: String,
     description: Option<String>,
     options: Option<BTreeMap<String, Option<String>>>,
@@ -71,7 +71,7 @@ pub(super) struct Wanted {
     config: Option<Fields>,
 }
 
-impl Wanted {
+impl MountRequest {
     pub(super) fn read(body: Fields) -> Result<Self, Refusal> {
         let text =
             |fields: &Fields, name| Ok::<_, Refusal>(fields.string(name)?.map(|text| text.to_string()));
@@ -150,7 +150,7 @@ impl Wanted {
         if matches!(
             mount.engine,
             Engine::Cubbyhole | Engine::Identity | Engine::System
-        ) && let Some(name) = self.said_beyond_lists()
+        ) && let Some(name) = self.first_restricted_field()
         {
             return Err(invalid(format!("cannot tune parameter {name} of {path}")));
         }
@@ -180,10 +180,10 @@ impl Wanted {
     }
 
     fn tune_options(&self, mount: &mut Mount) -> Result<(), Refusal> {
-        let Some(said) = self.options.as_ref().filter(|said| !said.is_empty()) else {
+        let Some(supplied) = self.options.as_ref().filter(|supplied| !supplied.is_empty()) else {
             return Ok(());
         };
-        if let Some(version) = said.get(VERSION) {
+        if let Some(version) = supplied.get(VERSION) {
             mount.engine = match (mount.engine, version.as_deref().unwrap_or_default()) {
                 (Engine::KvV1 | Engine::KvV2, "2") => Engine::KvV2,
                 (Engine::KvV1, "1") => Engine::KvV1,
@@ -192,7 +192,7 @@ impl Wanted {
             };
         }
         let options = mount.options.get_or_insert_default();
-        for (name, value) in said {
+        for (name, value) in supplied {
             match value.as_ref().filter(|value| !value.is_empty()) {
                 Some(value) => drop(options.insert(name.clone(), value.clone())),
                 None => drop(options.remove(name)),
@@ -202,14 +202,15 @@ impl Wanted {
     }
 
     fn options(&self) -> BTreeMap<String, String> {
-        let said = self.options.iter().flatten();
-        said.filter_map(|(name, value)| Some((name.clone(), value.clone()?)))
+        let supplied = self.options.iter().flatten();
+        supplied
+            .filter_map(|(name, value)| Some((name.clone(), value.clone()?)))
             .collect()
     }
 
     /// The first field that is set, other than the `audit_non_hmac_*` lists, which can be tuned on every
     /// mount.
-    fn said_beyond_lists(&self) -> Option<&'static str> {
+    fn first_restricted_field(&self) -> Option<&'static str> {
         // Vault's CLI sends empty TTLs with every tune.
         let has_text = |name: &&'static str| {
             self.body
@@ -224,20 +225,20 @@ impl Wanted {
             REQUEST_HEADERS,
             RESPONSE_HEADERS,
         ];
-        let trims = self.body.says_something(TRIM_SLASHES).then_some(TRIM_SLASHES);
+        let trims = self.body.is_truthy(TRIM_SLASHES).then_some(TRIM_SLASHES);
         let ttl = [DEFAULT_LEASE_TTL, MAX_LEASE_TTL].into_iter().find(has_text);
         ttl.or_else(|| others.into_iter().find(|name| self.body.has(name)))
             .or(trims)
     }
 }
 
-fn kv_version(said: &str) -> Result<Engine, Refusal> {
-    match said {
+fn kv_version(supplied: &str) -> Result<Engine, Refusal> {
+    match supplied {
         "" | "1" => Ok(Engine::KvV1),
         "2" => Ok(Engine::KvV2),
         _ => Err(Refusal::field(
             "options",
-            format!("there is no version {said:?} of kv"),
+            format!("there is no version {supplied:?} of kv"),
         )),
     }
 }
@@ -255,7 +256,7 @@ mod tests {
 
     fn made(is_login: bool, body: &str) -> Result<Mount, String> {
         let wanted =
-            Fields::read(body.as_bytes()).and_then(|body| Wanted::read(body)?.made(BACKENDS, is_login));
+            Fields::read(body.as_bytes()).and_then(|body| MountRequest::read(body)?.made(BACKENDS, is_login));
         wanted.map_err(|refusal| format!("{refusal:?}"))
     }
 
@@ -265,7 +266,7 @@ mod tests {
             path: "kv/".to_owned(),
             mount: mount.clone().into(),
         };
-        let mount = Fields::read(body.as_bytes()).and_then(|body| Wanted::read(body)?.tuned(&present));
+        let mount = Fields::read(body.as_bytes()).and_then(|body| MountRequest::read(body)?.tuned(&present));
         mount.map_err(|refusal| format!("{refusal:?}"))
     }
 
@@ -281,7 +282,7 @@ mod tests {
         ] {
             assert_eq!(made(is_login, body).unwrap().engine, engine, "{body}");
         }
-        for (is_login, body, said) in [
+        for (is_login, body, supplied) in [
             (false, "", "backend type must be specified"),
             (
                 false,
@@ -333,7 +334,7 @@ mod tests {
             ),
         ] {
             let refused = made(is_login, body).err().unwrap_or_default();
-            assert!(refused.contains(said), "{body}: {refused}");
+            assert!(refused.contains(supplied), "{body}: {refused}");
         }
     }
 
@@ -367,7 +368,7 @@ mod tests {
             (Engine::KvV2, "d")
         );
         assert_eq!(changed.accessor, mount.accessor);
-        for (mount, body, said) in [
+        for (mount, body, supplied) in [
             (&changed, r#"{"options":{"version":"1"}}"#, "cannot downgrade"),
             (&mount, r#"{"default_lease_ttl":"9h"}"#, "greater than given max"),
             (
@@ -377,7 +378,7 @@ mod tests {
             ),
         ] {
             let refused = tuned(mount, body).err().unwrap_or_default();
-            assert!(refused.contains(said), "{body}: {refused}");
+            assert!(refused.contains(supplied), "{body}: {refused}");
         }
     }
 }

@@ -3,7 +3,7 @@
 
 use super::{
     mount_config,
-    mount_request::{self, Wanted},
+    mount_request::{self, MountRequest},
 };
 use conclave_api::Answer;
 use conclave_cluster::model::Action;
@@ -17,9 +17,9 @@ use conclave_vault::{
     envelope,
     errors::{Refusal, invalid},
     fields::Fields,
-    logins::within_change,
+    logins::into_operation_error,
     paths::Rest,
-    routes::{At, Terms},
+    routes::{At, RouteOptions},
     tokens::MAX_TTL,
 };
 use serde_json::{Map, Value, json};
@@ -27,9 +27,9 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 /// The mount table that a route operates on.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Table {
-    Stores,
-    Logins,
+enum MountTable {
+    Secrets,
+    Auth,
 }
 
 /// The path suffix that selects a mount's settings.
@@ -59,89 +59,91 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
                 .write(Put, write_login)
                 .delete(Delete, disable_login)
                 .fields(&mount_request::fields())
-                .on(Terms::WANTS_SUDO),
+                .with_options(RouteOptions::REQUIRES_SUDO),
         ),
     ]
 }
 
 async fn stores(call: Call) -> Result<Answer, Refusal> {
-    Table::Stores.list(&call).await
+    MountTable::Secrets.list(&call).await
 }
 
 async fn logins(call: Call) -> Result<Answer, Refusal> {
-    Table::Logins.list(&call).await
+    MountTable::Auth.list(&call).await
 }
 
 async fn store(call: Call, path: Rest) -> Result<Answer, Refusal> {
-    Table::Stores.read(&call, path.as_str()).await
+    MountTable::Secrets.read(&call, path.as_str()).await
 }
 
 async fn login(call: Call, path: Rest) -> Result<Answer, Refusal> {
-    Table::Logins.read(&call, path.as_str()).await
+    MountTable::Auth.read(&call, path.as_str()).await
 }
 
 async fn write_store(call: Call, path: Rest, body: Body) -> Result<Answer, Refusal> {
-    Table::Stores.write(&call, path.as_str(), &body).await
+    MountTable::Secrets.write(&call, path.as_str(), &body).await
 }
 
 async fn write_login(call: Call, path: Rest, body: Body) -> Result<Answer, Refusal> {
-    Table::Logins.write(&call, path.as_str(), &body).await
+    MountTable::Auth.write(&call, path.as_str(), &body).await
 }
 
 async fn disable_store(call: Call, path: Rest) -> Result<Answer, Refusal> {
-    Table::Stores.disable(&call, path.as_str()).await
+    MountTable::Secrets.disable(&call, path.as_str()).await
 }
 
 async fn disable_login(call: Call, path: Rest) -> Result<Answer, Refusal> {
-    Table::Logins.disable(&call, path.as_str()).await
+    MountTable::Auth.disable(&call, path.as_str()).await
 }
 
-impl Table {
+impl MountTable {
     async fn list(self, call: &Call) -> Result<Answer, Refusal> {
         let all = look(call, "what is mounted").await?;
         let mut shown = Map::new();
         for mounted in all {
-            let is_login = mounted.path.starts_with(Self::Logins.prefix());
-            if is_login == (self == Self::Logins) {
+            let is_login = mounted.path.starts_with(Self::Auth.prefix());
+            if is_login == (self == Self::Auth) {
                 let path = mounted.path.strip_prefix(self.prefix()).unwrap_or(&mounted.path);
                 shown.insert(path.to_owned(), self::shown(&mounted));
             }
         }
-        Ok(envelope::answer_on_top(&call.caller, &shown))
+        Ok(envelope::answer_flattened(&call.caller, &shown))
     }
 
-    async fn read(self, call: &Call, said: &str) -> Result<Answer, Refusal> {
-        let tuned = said.trim_end_matches('/').strip_suffix(TUNE);
-        let path = self.path(tuned.unwrap_or(said));
+    async fn read(self, call: &Call, supplied: &str) -> Result<Answer, Refusal> {
+        let tuned = supplied.trim_end_matches('/').strip_suffix(TUNE);
+        let path = self.path(tuned.unwrap_or(supplied));
         let all = look(call, &format!("mount {path}")).await?;
         let found = all.into_iter().find(|mounted| mounted.path == path);
         match (found, tuned) {
-            (Some(mounted), None) => Ok(envelope::answer_on_top(&call.caller, &self::shown(&mounted))),
-            (Some(mounted), Some(_)) => Ok(envelope::answer_on_top(&call.caller, &configuration(&mounted))),
+            (Some(mounted), None) => Ok(envelope::answer_flattened(&call.caller, &self::shown(&mounted))),
+            (Some(mounted), Some(_)) => {
+                Ok(envelope::answer_flattened(&call.caller, &configuration(&mounted)))
+            }
             (None, Some(_)) => Err(invalid(format!("cannot fetch sysview for path {path:?}"))),
             (None, None) => {
                 let at = path.strip_prefix(self.prefix()).unwrap_or(&path);
                 Err(invalid(match self {
-                    Self::Stores => format!("No secret engine mount at {at}"),
-                    Self::Logins => format!("No auth engine at {at}"),
+                    Self::Secrets => format!("No secret engine mount at {at}"),
+                    Self::Auth => format!("No auth engine at {at}"),
                 }))
             }
         }
     }
 
-    async fn write(self, call: &Call, said: &str, body: &Body) -> Result<Answer, Refusal> {
-        let wanted = Wanted::read(Fields::read(body)?)?;
-        if let Some(tuned) = said.trim_end_matches('/').strip_suffix(TUNE) {
+    async fn write(self, call: &Call, supplied: &str, body: &Body) -> Result<Answer, Refusal> {
+        let wanted = MountRequest::read(Fields::read(body)?)?;
+        if let Some(tuned) = supplied.trim_end_matches('/').strip_suffix(TUNE) {
             return tune(call, &self.path(tuned), &wanted).await;
         }
-        let mount = wanted.made(call.address.backends, self == Self::Logins)?;
+        let mount = wanted.made(call.address.backends, self == Self::Auth)?;
         if let Engine::Registered(engine_type) = mount.engine {
             let operations = &call.edge.operations;
             operations
                 .wait_briefly_for_rules(engine_type.min_rules_version, call.deadline())
                 .await?;
         }
-        let (path, mounts) = (self.path(said), &call.edge.mounts);
+        let (path, mounts) = (self.path(supplied), &call.edge.mounts);
         let (namespace, deadline) = (&call.address.namespace, call.deadline());
         mounts
             .enable(&call.caller, namespace, &path, &mount, deadline)
@@ -149,11 +151,11 @@ impl Table {
         Ok(envelope::done(&call.caller, &mount_config::warnings(&mount)))
     }
 
-    async fn disable(self, call: &Call, said: &str) -> Result<Answer, Refusal> {
-        let path = self.path(said);
+    async fn disable(self, call: &Call, supplied: &str) -> Result<Answer, Refusal> {
+        let path = self.path(supplied);
         // Disabling an auth method requires `sudo` at `sys/auth`, so it must not be possible through
         // `sys/mounts`.
-        if self == Self::Stores && path.starts_with(Self::Logins.prefix()) {
+        if self == Self::Secrets && path.starts_with(Self::Auth.prefix()) {
             return Err(invalid(format!("cannot unmount {path:?}")));
         }
         let (namespace, deadline) = (&call.address.namespace, call.deadline());
@@ -164,21 +166,21 @@ impl Table {
 
     fn prefix(self) -> &'static str {
         match self {
-            Self::Stores => "",
-            Self::Logins => "auth/",
+            Self::Secrets => "",
+            Self::Auth => "auth/",
         }
     }
 
     /// The mount's path within the namespace, with a trailing slash.
-    fn path(self, said: &str) -> String {
-        format!("{}{}/", self.prefix(), said.trim_matches('/'))
+    fn path(self, supplied: &str) -> String {
+        format!("{}{}/", self.prefix(), supplied.trim_matches('/'))
     }
 }
 
-async fn tune(call: &Call, path: &str, wanted: &Wanted) -> Result<Answer, Refusal> {
+async fn tune(call: &Call, path: &str, wanted: &MountRequest) -> Result<Answer, Refusal> {
     let warnings = Mutex::new(Vec::new());
     let change = |present: &Mounted| {
-        let mount = wanted.tuned(present).map_err(within_change)?;
+        let mount = wanted.tuned(present).map_err(into_operation_error)?;
         let mut warnings = warnings.lock().unwrap_or_else(PoisonError::into_inner);
         *warnings = mount_config::warnings(&mount);
         if mount.engine != present.mount.engine {
@@ -203,7 +205,7 @@ async fn tune(call: &Call, path: &str, wanted: &Wanted) -> Result<Answer, Refusa
 
 /// Audits the lookup and returns all mounts of the namespace.
 pub(super) async fn look(call: &Call, what: &str) -> Result<Vec<Arc<Mounted>>, OperationError> {
-    call.look(what).await?;
+    call.audit_lookup(what).await?;
     let (mounts, namespace) = (&call.edge.mounts, &call.address.namespace);
     mounts.all(namespace, call.deadline()).await
 }

@@ -62,7 +62,7 @@ async fn show_all(call: &Call, at_any_depth: bool) -> Result<Answer, Refusal> {
         .iter()
         .map(|namespace| from(&call.address, namespace))
         .collect();
-    call.bearer.retain_shown(&mut keys);
+    call.bearer.retain_visible(&mut keys);
     if keys.is_empty() {
         return Err(Refusal::Nothing);
     }
@@ -93,21 +93,21 @@ async fn read(call: Call, path: Rest) -> Result<Answer, Refusal> {
 }
 
 async fn write(call: Call, path: Rest, body: Body) -> Result<Answer, Refusal> {
-    let said = said(&body)?.flatten().unwrap_or_default();
-    let said: Metadata = said
+    let supplied = read_metadata(&body)?.flatten().unwrap_or_default();
+    let supplied: Metadata = supplied
         .into_iter()
         .filter_map(|(key, value)| Some((key, value?)))
         .collect();
-    set(&call, &path, |_| Ok(said.clone())).await
+    set(&call, &path, |_| Ok(supplied.clone())).await
 }
 
 /// Merges the request into the custom metadata.
 async fn patch(call: Call, path: Rest, body: Body) -> Result<Answer, Refusal> {
-    let said = said(&body)?;
+    let supplied = read_metadata(&body)?;
     let change = |present: Option<&Metadata>| {
         let missing = || OperationError::Invalid("namespace not found".to_owned());
         let mut metadata = present.ok_or_else(missing)?.clone();
-        match &said {
+        match &supplied {
             None => {}
             Some(None) => metadata.clear(),
             Some(Some(pairs)) => {
@@ -125,7 +125,7 @@ async fn patch(call: Call, path: Rest, body: Body) -> Result<Answer, Refusal> {
 }
 
 /// Parses the request's custom metadata.
-fn said(body: &Body) -> Result<Option<Pairs>, Refusal> {
+fn read_metadata(body: &Body) -> Result<Option<Pairs>, Refusal> {
     let fields = Fields::read(body)?;
     if fields.string(SEAL)?.is_some_and(|seal| !seal.is_empty()) {
         return Err(Refusal::field(SEAL, "all keys are the cluster's"));
@@ -156,8 +156,8 @@ async fn delete(call: Call, path: Rest) -> Result<Answer, Refusal> {
         .mounts
         .delete_namespace(&call.caller, &call.address.namespace, name, deadline);
     if !deleting.await? {
-        let said = "requested namespace does not exist".to_owned();
-        return Ok(envelope::done(&call.caller, &[said]));
+        let supplied = "requested namespace does not exist".to_owned();
+        return Ok(envelope::done(&call.caller, &[supplied]));
     }
     // The namespace's data is destroyed in the background.
     Ok(envelope::answer(

@@ -18,9 +18,9 @@ use std::sync::Arc;
 pub(super) const INIT: &str = "/sys/init";
 
 /// A caller who is identified only by IP address, because a sealed node cannot look up tokens.
-pub(super) struct Stranger(pub(super) Caller);
+pub(super) struct AnonymousCaller(pub(super) Caller);
 
-impl FromRequestParts<Arc<Edge>> for Stranger {
+impl FromRequestParts<Arc<Edge>> for AnonymousCaller {
     type Rejection = Refusal;
 
     async fn from_request_parts(parts: &mut Parts, edge: &Arc<Edge>) -> Result<Self, Refusal> {
@@ -32,7 +32,7 @@ impl FromRequestParts<Arc<Edge>> for Stranger {
             policies: Vec::new(),
             token: None,
         }));
-        let is_initializing = parts.uri.path() == INIT && !Standing::of(edge).is_initialised;
+        let is_initializing = parts.uri.path() == INIT && !NodeStatus::of(edge).is_initialised;
         let limit = if is_initializing {
             BodyLimit::Initialization
         } else {
@@ -46,7 +46,7 @@ impl FromRequestParts<Arc<Edge>> for Stranger {
 }
 
 /// The status of a node.
-pub(super) struct Standing {
+pub(super) struct NodeStatus {
     /// The cluster has a keyring.
     pub(super) is_initialised: bool,
     /// The node is sealed.
@@ -60,7 +60,7 @@ pub(super) struct Standing {
     cluster_id: Option<String>,
 }
 
-impl Standing {
+impl NodeStatus {
     pub(super) fn of(edge: &Edge) -> Self {
         let status = edge.cluster.status().borrow().clone();
         let raft = status.raft;
@@ -93,7 +93,7 @@ impl Standing {
 }
 
 /// Adds the cluster's name and ID. Only an unsealed development cluster reveals them without a token.
-pub(super) fn name_cluster(body: &mut Value, edge: &Edge, standing: &Standing) {
+pub(super) fn name_cluster(body: &mut Value, edge: &Edge, standing: &NodeStatus) {
     let is_told = edge.cluster.status().borrow().dev && !standing.is_sealed;
     if let Some(id) = standing.cluster_id.as_ref().filter(|_| is_told) {
         body["cluster_id"] = id.as_str().into();

@@ -12,7 +12,7 @@ use conclave_vault::{
     errors::{Refusal, invalid},
     fields::Fields,
     paths::Rest,
-    routes::{At, Kind, Terms, field},
+    routes::{At, Kind, RouteOptions, field},
 };
 use serde_json::json;
 use std::sync::Arc;
@@ -27,7 +27,7 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
                     field("from", Kind::Text, "Where it lies."),
                     field("to", Kind::Text, "Where it is to lie."),
                 ])
-                .on(Terms::WANTS_SUDO),
+                .with_options(RouteOptions::REQUIRES_SUDO),
         ),
         (
             "/sys/remount/status/{*id}",
@@ -40,15 +40,15 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
 async fn remount(call: Call, body: Body) -> Result<Answer, Refusal> {
     let fields = Fields::read(&body)?;
     let path = |name: &'static str| -> Result<String, Refusal> {
-        let said = fields.string(name)?.filter(|path| !path.is_empty());
+        let supplied = fields.string(name)?.filter(|path| !path.is_empty());
         let missing = || invalid("both 'from' and 'to' path must be specified as a string");
-        let said = said.ok_or_else(missing)?;
-        if said.trim() != said.as_str() {
+        let supplied = supplied.ok_or_else(missing)?;
+        if supplied.trim() != supplied.as_str() {
             return Err(invalid(format!(
                 "'{name}' path cannot contain trailing whitespace"
             )));
         }
-        Ok(format!("{}/", said.trim_matches('/')))
+        Ok(format!("{}/", supplied.trim_matches('/')))
     };
     let (from, to, deadline) = (path("from")?, path("to")?, call.deadline());
     let (here, mounts) = (&call.address.namespace, &call.edge.mounts);
@@ -62,7 +62,7 @@ async fn remount(call: Call, body: Body) -> Result<Answer, Refusal> {
         }
     }
     let id = mounts.move_to(&call.caller, here, &from, &to, deadline).await?;
-    Ok(envelope::answer_on_top(
+    Ok(envelope::answer_flattened(
         &call.caller,
         &json!({ "migration_id": id }),
     ))

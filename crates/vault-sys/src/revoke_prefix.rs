@@ -33,7 +33,7 @@ pub(super) async fn revoke_prefix(call: Call, body: Body) -> Result<Answer, Refu
     let folder = folder(prefix);
     // Starting a scan is a read barrier, so the list of mounts below is current too.
     let wrapped = wrapping::scan(edge, namespace, &folder).await?;
-    let own_line = line(edge, call.bearer.token.as_ref())?;
+    let own_ancestry = line(edge, call.bearer.token.as_ref())?;
     let mut mounted = edge.mounts.all(namespace, call.deadline()).await?;
     mounted.retain(|mounted| {
         let auth = call.address.backends.of(mounted.mount.engine).auth;
@@ -41,15 +41,15 @@ pub(super) async fn revoke_prefix(call: Call, body: Body) -> Result<Answer, Refu
     });
     let holds_own = |mounted: &Arc<Mounted>| {
         let logins = mounted.mount.logins;
-        logins.is_some_and(|logins| own_line.contains(&logins))
+        logins.is_some_and(|logins| own_ancestry.contains(&logins))
     };
     let own_mount = mounted.iter().position(holds_own).map(|at| mounted.remove(at));
     for mounted in &mounted {
         edge.mounts.log_out(caller, mounted, call.deadline()).await?;
     }
-    let deferred = Deferred {
+    let deferred = DeferredLeases {
         logins: own_mount.as_ref().and_then(|mounted| mounted.mount.logins),
-        own_line,
+        own_ancestry,
     };
     let tokens = edge.leases.scan::<Token>(call.home(), &folder, call.deadline());
     let own = revoke_all(&call, tokens.await?, TOKEN_BATCH, &deferred).await?;
@@ -81,11 +81,11 @@ fn line(edge: &Edge, token: Option<&Lease<Token>>) -> Result<Vec<LeaseId>, Refus
 }
 
 /// The leases that are revoked last.
-struct Deferred {
+struct DeferredLeases {
     /// The parent of all logins at the caller's own mount, if that mount is below the prefix.
     logins: Option<LeaseId>,
     /// The caller's token and its ancestors.
-    own_line: Vec<LeaseId>,
+    own_ancestry: Vec<LeaseId>,
 }
 
 /// Revokes what a scan finds, except deferred leases. Returns the highest of the caller's token and its
@@ -94,11 +94,11 @@ async fn revoke_all<T: Indexed>(
     call: &Call,
     mut scan: PathScan<'_, T>,
     batch_size: usize,
-    deferred: &Deferred,
+    deferred: &DeferredLeases,
 ) -> Result<Option<Lease<T>>, Refusal> {
     let (mut own, mut batch) = (None::<Lease<T>>, Vec::new());
     while let Some(lease) = scan.next_lease(call.deadline()).await? {
-        if deferred.own_line.contains(&lease.id) {
+        if deferred.own_ancestry.contains(&lease.id) {
             own = own.into_iter().chain([lease]).min_by_key(|lease| lease.depth);
         } else if deferred.logins.is_none() || lease.parent != deferred.logins {
             batch.push(lease);

@@ -2,7 +2,7 @@
 //! leader, init and unseal.
 
 use super::{
-    node_state::{INIT, Standing, name_cluster},
+    node_state::{INIT, NodeStatus, name_cluster},
     raft, seal,
 };
 use axum::{
@@ -18,7 +18,7 @@ use conclave_vault::{
     envelope,
     errors::{self, Refusal},
     query,
-    routes::{At, Terms},
+    routes::{At, RouteOptions},
     version::VERSION,
 };
 use hyper::{StatusCode, Uri, http::request::Parts};
@@ -68,11 +68,11 @@ pub fn asks_for_health(uri: &Uri) -> bool {
 
 /// The same paths for the route table, which provides their help.
 pub(super) fn routes() -> [(&'static str, At); 6] {
-    let terms = Terms {
+    let terms = RouteOptions {
         ignores_field_case: true,
-        ..Terms::LOGIN
+        ..RouteOptions::LOGIN
     };
-    let open = |about| At::new(about).on(terms);
+    let open = |about| At::new(about).with_options(terms);
     [
         (
             HEALTH,
@@ -111,7 +111,7 @@ pub(super) fn routes() -> [(&'static str, At); 6] {
 /// Every healthy node reports itself as active, because each serves all requests. The others appear as
 /// standbys that cannot reach the active node, so that load balancers avoid them.
 async fn health(State(edge): State<Arc<Edge>>, RawQuery(query): RawQuery) -> Result<Answer, Refusal> {
-    let (standing, wanted) = (Standing::of(&edge), Wanted::read(query.as_deref())?);
+    let (standing, wanted) = (NodeStatus::of(&edge), HealthCodes::read(query.as_deref())?);
     let status = if !standing.is_initialised {
         wanted.uninitialised
     } else if standing.is_removed {
@@ -121,7 +121,7 @@ async fn health(State(edge): State<Arc<Edge>>, RawQuery(query): RawQuery) -> Res
     } else if standing.serves {
         wanted.active
     } else {
-        wanted.cut_off
+        wanted.partitioned
     };
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let mut body = json!({
@@ -138,19 +138,19 @@ async fn health(State(edge): State<Arc<Edge>>, RawQuery(query): RawQuery) -> Res
 }
 
 /// The status code for each state, which the query can override.
-struct Wanted {
+struct HealthCodes {
     uninitialised: StatusCode,
     removed: StatusCode,
     sealed: StatusCode,
-    cut_off: StatusCode,
+    partitioned: StatusCode,
     active: StatusCode,
 }
 
 /// Vault's own codes for a removed node and a partitioned one.
 const REMOVED: u16 = 530;
-const CUT_OFF: u16 = 474;
+const PARTITIONED: u16 = 474;
 
-impl Wanted {
+impl HealthCodes {
     fn read(query: Option<&str>) -> Result<Self, Refusal> {
         let status = |name: &'static str, else_: u16| {
             let wanted = query::parameter(query, name);
@@ -168,12 +168,12 @@ impl Wanted {
             query::flag_in(query, name)?;
         }
         // OpenBao's Go client misspells the parameter this way.
-        let cut_off = status("haunhealhty", CUT_OFF)?.as_u16();
+        let partitioned = status("haunhealhty", PARTITIONED)?.as_u16();
         Ok(Self {
             uninitialised: status("uninitcode", 501)?,
             removed: status("removedcode", REMOVED)?,
             sealed: status("sealedcode", 503)?,
-            cut_off: status("haunhealthycode", cut_off)?,
+            partitioned: status("haunhealthycode", partitioned)?,
             active: status("activecode", 200)?,
         })
     }
@@ -215,16 +215,16 @@ mod tests {
 
     #[test]
     fn load_balancers_choose_what_they_hear() {
-        let wanted = |query| Wanted::read(Some(query)).unwrap_or_else(|refusal| panic!("{refusal:?}"));
-        let statuses = |wanted: Wanted| {
-            let Wanted {
+        let wanted = |query| HealthCodes::read(Some(query)).unwrap_or_else(|refusal| panic!("{refusal:?}"));
+        let statuses = |wanted: HealthCodes| {
+            let HealthCodes {
                 uninitialised,
                 removed,
                 sealed,
-                cut_off,
+                partitioned,
                 active,
             } = wanted;
-            [uninitialised, removed, sealed, cut_off, active].map(|status| status.as_u16())
+            [uninitialised, removed, sealed, partitioned, active].map(|status| status.as_u16())
         };
         assert_eq!(statuses(wanted("")), [501, 530, 503, 474, 200]);
         // The standby parameters never apply: a node is either active or partitioned.
@@ -243,7 +243,7 @@ mod tests {
             "perfstandbyok=2",
         ] {
             let name = wrong.split('=').next();
-            let refusal = Wanted::read(Some(wrong)).err();
+            let refusal = HealthCodes::read(Some(wrong)).err();
             assert!(
                 matches!(refusal, Some(Refusal::Field { name: named, .. }) if Some(named) == name),
                 "{wrong}"

@@ -10,7 +10,7 @@ use conclave_vault::{
     envelope,
     errors::{Refusal, invalid},
     fields::Fields,
-    routes::{At, Field, Kind, Terms, field},
+    routes::{At, Field, Kind, RouteOptions, field},
 };
 use serde::Serialize;
 use sha2::{Digest, Sha224, Sha256, Sha384, Sha512};
@@ -48,13 +48,13 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
         At::new("Random bytes. The path may say from where, and how many: `platform/32`.")
             .write(Action::Info, random)
             .fields(&[BYTES, FORMAT, DRBG])
-            .on(Terms::UNRECORDED)
+            .with_options(RouteOptions::UNAUDITED)
     };
     let hash = || {
         At::new("The hash of a text. The path may say by which algorithm.")
             .write(Action::Info, hash)
             .fields(&[INPUT, ALGORITHM, FORMAT])
-            .on(Terms::UNRECORDED)
+            .with_options(RouteOptions::UNAUDITED)
     };
     vec![
         ("/sys/tools/random", random()),
@@ -71,14 +71,14 @@ const BYTES_MAX: usize = 128 * 1024;
 
 async fn random(call: Call, body: Body) -> Result<Answer, Refusal> {
     #[derive(Serialize)]
-    struct Drawn<'a> {
+    struct RandomResponse<'a> {
         random_bytes: &'a str,
     }
     let fields = Fields::read(&body)?;
     let format = Format::read(&fields, Format::Base64)?;
-    let (source, said) = asked(in_path(&call, RANDOM))?;
-    let bytes = match said {
-        Some(said) => said,
+    let (source, supplied) = asked(in_path(&call, RANDOM))?;
+    let bytes = match supplied {
+        Some(supplied) => supplied,
         None => fields.integer("bytes")?.unwrap_or(BYTES),
     };
     let bytes = match usize::try_from(bytes) {
@@ -96,7 +96,7 @@ async fn random(call: Call, body: Body) -> Result<Answer, Refusal> {
             vec![warning.to_owned()]
         }
     };
-    let drawn = Drawn { random_bytes: &drawn };
+    let drawn = RandomResponse { random_bytes: &drawn };
     Ok(envelope::answer_with_warnings(&call.caller, &drawn, &warnings))
 }
 
@@ -163,9 +163,11 @@ async fn hash(call: Call, body: Body) -> Result<Answer, Refusal> {
     let input = STANDARD.decode(input.as_bytes()).map(Zeroizing::new);
     let input = input.map_err(|error| invalid(format!("unable to decode input as base64: {error}")))?;
     let format = Format::read(&fields, Format::Hexadecimal)?;
-    let said = fields.string("algorithm")?.filter(|said| !said.is_empty());
-    let algorithm = match (in_path(&call, HASH), &said) {
-        ("", Some(said)) => said.as_str(),
+    let supplied = fields
+        .string("algorithm")?
+        .filter(|supplied| !supplied.is_empty());
+    let algorithm = match (in_path(&call, HASH), &supplied) {
+        ("", Some(supplied)) => supplied.as_str(),
         ("", None) => "sha2-256",
         (in_path, _) => in_path,
     };
@@ -194,8 +196,8 @@ fn sum(algorithm: &str, input: &[u8]) -> Option<Vec<u8>> {
 
 /// The part of the path after the tool's name.
 fn in_path<'c>(call: &'c Call, tool: &str) -> &'c str {
-    let said = call.address.rest().strip_prefix(tool).unwrap_or_default();
-    said.trim_matches('/')
+    let supplied = call.address.rest().strip_prefix(tool).unwrap_or_default();
+    supplied.trim_matches('/')
 }
 
 /// The output encoding.

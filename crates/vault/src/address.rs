@@ -52,13 +52,13 @@ pub struct Address {
 
 impl Address {
     /// Returns `None` if nothing is mounted at the path.
-    pub fn of(way: &Way) -> Option<Self> {
+    pub fn of(target: &RequestTarget) -> Option<Self> {
         Some(Self {
-            namespace: way.namespace.clone(),
-            mounted: way.mounted.clone()?,
-            path: way.path.clone(),
-            backend: way.backend,
-            backends: way.backends,
+            namespace: target.namespace.clone(),
+            mounted: target.mounted.clone()?,
+            path: target.path.clone(),
+            backend: target.backend,
+            backends: target.backends,
         })
     }
 
@@ -85,7 +85,7 @@ impl Address {
 
 /// The result of resolving a request's path, which may have no mount. It is stored in the request's
 /// extensions.
-pub struct Way {
+pub struct RequestTarget {
     pub namespace: Namespace,
     /// The ancestors of the namespace, starting with the root.
     pub above: Vec<Namespace>,
@@ -100,14 +100,14 @@ pub struct Way {
     /// Preconditions that fail a command if the path resolves differently by then.
     pub(super) by: Vec<Precondition>,
     /// Set once the path is known to resolve differently.
-    leads_elsewhere: AtomicBool,
+    is_stale: AtomicBool,
 }
 
-impl Way {
+impl RequestTarget {
     /// Returns the resolved path from a request's extensions.
     pub fn of(extensions: &Extensions) -> &Arc<Self> {
-        let way = extensions.get();
-        way.expect("a request is addressed before it comes to the table of routes")
+        let target = extensions.get();
+        target.expect("a request is addressed before it comes to the table of routes")
     }
 
     async fn find(
@@ -139,13 +139,13 @@ impl Way {
             above: found.above,
             path: found.path.into(),
             mounted: found.mounted,
-            leads_elsewhere: AtomicBool::new(false),
+            is_stale: AtomicBool::new(false),
         })
     }
 
     /// Resolves the path again in this node's applied state. Returns new preconditions, or an error if the
     /// result differs.
-    pub(super) async fn look_again(
+    pub(super) async fn resolve_again(
         &self,
         edge: &Edge,
         by: By,
@@ -168,13 +168,13 @@ impl Way {
             namespace: namespace.map(str::to_owned),
             operation: operation.as_str().to_owned(),
             path: audit_path::redacted(&self.path),
-            policies: some(policies),
+            policies: truncated_policies(policies),
             token: token.map(|token| token.to_string()),
         })
     }
 
     /// The error for a path without a route. It may quote the path, which came from the caller.
-    pub(super) fn leads_nowhere(&self) -> Refusal {
+    pub(super) fn no_route_error(&self) -> Refusal {
         match &self.mounted {
             Some(mounted) => match mounted.mount.check_supported() {
                 Ok(()) => Refusal::UnsupportedPath,
@@ -202,7 +202,7 @@ impl Way {
     }
 }
 
-impl ResolvedPath for Way {
+impl ResolvedPath for RequestTarget {
     fn path(&self) -> (&NamespacePath, &str) {
         (&self.namespace.path, &self.path)
     }
@@ -223,7 +223,7 @@ impl ResolvedPath for Way {
 
     /// The request is routed again, to where its path resolves now.
     fn error_on_change(&self) -> Option<OperationError> {
-        self.leads_elsewhere.store(true, Ordering::Release);
+        self.is_stale.store(true, Ordering::Release);
         Some(OperationError::JudgedAnew)
     }
 }
@@ -241,18 +241,18 @@ const NAMESPACE: &str = "x-vault-namespace";
 
 /// The policy names that fit into an audit entry. They are limited because every request has an entry, and
 /// entries are retained for a long time.
-fn some(policies: &[String]) -> Vec<String> {
-    let mut room_bytes = 512_usize;
+fn truncated_policies(policies: &[String]) -> Vec<String> {
+    let mut budget_bytes = 512_usize;
     let fits = |policy: &&String| {
-        let left = room_bytes.checked_sub(policy.len());
-        left.inspect(|left| room_bytes = *left).is_some()
+        let left = budget_bytes.checked_sub(policy.len());
+        left.inspect(|left| budget_bytes = *left).is_some()
     };
     policies.iter().take_while(fits).cloned().collect()
 }
 
 /// The fallback handler for paths without a route.
-pub(super) async fn nowhere(Extension(way): Extension<Arc<Way>>) -> Refusal {
-    way.leads_nowhere()
+pub(super) async fn nowhere(Extension(target): Extension<Arc<RequestTarget>>) -> Refusal {
+    target.no_route_error()
 }
 
 /// Resolves each request's namespace and mount, and passes the request to the table of routes.
@@ -273,7 +273,7 @@ impl Dispatcher {
 /// Routes a request. If its mount changes before its command applies, nothing is done: a request without a
 /// body is then routed once more, and the others get a 503.
 async fn answer(edge: &Edge, backends: Backends, table: &Router, request: Request) -> Response {
-    if let Some(elsewhere) = paths::elsewhere(request.uri()) {
+    if let Some(elsewhere) = paths::redirect_to_clean(request.uri()) {
         return elsewhere.into_response();
     }
     let has_no_body = matches!(*request.method(), Method::GET | Method::DELETE);
@@ -281,7 +281,7 @@ async fn answer(edge: &Edge, backends: Backends, table: &Router, request: Reques
     let again = has_no_body.then(|| parts.clone());
     let request = Request::from_parts(parts, body);
     match (answer_once(edge, backends, table.clone(), request).await, again) {
-        (Answered::Elsewhere(_), Some(parts)) => {
+        (RoutedResponse::Elsewhere(_), Some(parts)) => {
             let request = Request::from_parts(parts, Body::empty());
             answer_once(edge, backends, table.clone(), request)
                 .await
@@ -292,12 +292,12 @@ async fn answer(edge: &Edge, backends: Backends, table: &Router, request: Reques
 }
 
 /// A response, and whether the request's path resolves differently by now.
-enum Answered {
+enum RoutedResponse {
     There(Response),
     Elsewhere(Response),
 }
 
-impl IntoResponse for Answered {
+impl IntoResponse for RoutedResponse {
     fn into_response(self) -> Response {
         match self {
             Self::There(response) | Self::Elsewhere(response) => response,
@@ -305,27 +305,32 @@ impl IntoResponse for Answered {
     }
 }
 
-async fn answer_once(edge: &Edge, backends: Backends, mut table: Router, mut request: Request) -> Answered {
+async fn answer_once(
+    edge: &Edge,
+    backends: Backends,
+    mut table: Router,
+    mut request: Request,
+) -> RoutedResponse {
     let addressed = async {
-        let mut way = Way::find(edge, backends, request.headers(), request.uri().path()).await?;
+        let mut target = RequestTarget::find(edge, backends, request.headers(), request.uri().path()).await?;
         if matches!(*request.method(), Method::POST | Method::PUT | Method::PATCH) {
-            way.trim_trailing_slash();
+            target.trim_trailing_slash();
         }
-        let way = Arc::new(way);
-        *request.uri_mut() = with_path(request.uri(), &way.route())?;
-        request.extensions_mut().insert(way.clone());
-        Ok::<_, Refusal>((way, request))
+        let target = Arc::new(target);
+        *request.uri_mut() = with_path(request.uri(), &target.route())?;
+        request.extensions_mut().insert(target.clone());
+        Ok::<_, Refusal>((target, request))
     };
-    let (way, request) = match addressed.await {
+    let (target, request) = match addressed.await {
         Ok(addressed) => addressed,
-        Err(refusal) => return Answered::There(refusal.into_response()),
+        Err(refusal) => return RoutedResponse::There(refusal.into_response()),
     };
     let response = table.call(request).await.unwrap_or_else(|never| match never {});
     let is_refused = response.status() == StatusCode::SERVICE_UNAVAILABLE;
-    if is_refused && way.leads_elsewhere.load(Ordering::Acquire) {
-        Answered::Elsewhere(response)
+    if is_refused && target.is_stale.load(Ordering::Acquire) {
+        RoutedResponse::Elsewhere(response)
     } else {
-        Answered::There(response)
+        RoutedResponse::There(response)
     }
 }
 
@@ -349,8 +354,8 @@ mod tests {
     fn records_have_the_policies_that_fit() {
         let named =
             |bytes: &[usize]| -> Vec<String> { bytes.iter().map(|bytes| "p".repeat(*bytes)).collect() };
-        assert_eq!(some(&named(&[4, 7])), named(&[4, 7]));
-        assert_eq!(some(&named(&[512, 1])), named(&[512]));
-        assert_eq!(some(&named(&[300, 300, 1])), named(&[300]));
+        assert_eq!(truncated_policies(&named(&[4, 7])), named(&[4, 7]));
+        assert_eq!(truncated_policies(&named(&[512, 1])), named(&[512]));
+        assert_eq!(truncated_policies(&named(&[300, 300, 1])), named(&[300]));
     }
 }

@@ -4,9 +4,9 @@
 //! it.
 
 use super::{
-    address::Way,
-    authenticate::Holder,
-    authorize::{Asked, Bearer},
+    address::RequestTarget,
+    authenticate::AuthorizedCaller,
+    authorize::{Bearer, RouteOperation},
     errors::Refusal,
     wrapping,
 };
@@ -25,18 +25,18 @@ use std::sync::Arc;
 const MOUNT_OF_PATH: &str = "sys/internal/ui/mounts/";
 
 /// Admits a request if its key is valid and its path accepts keys.
-pub(super) async fn let_in(
+pub(super) async fn admit_with_credential(
     edge: &Arc<Edge>,
     parts: &mut Parts,
     presented: &[u8],
-    asked: Asked,
+    asked: RouteOperation,
 ) -> Result<(), Refusal> {
-    let way = Way::of(&parts.extensions).clone();
+    let target = RequestTarget::of(&parts.extensions).clone();
     let mut caller = keyed::admit(edge, parts, presented, Dialect::Vault, asked.action).await?;
-    caller.asked = Some(way.asked(asked.operation, &[], None));
-    let refused = if !is_served(&way, asked.operation) {
+    caller.asked = Some(target.asked(asked.operation, &[], None));
+    let refused = if !is_served(&target, asked.operation) {
         Some("permission denied: a key of Tailscale's API opens key/value stores only")
-    } else if wrapping::wanted(&parts.headers)?.is_some() {
+    } else if wrapping::requested_ttl(&parts.headers)?.is_some() {
         Some(
             "permission denied: a wrapped answer would outlive the key of Tailscale's API that it was read by",
         )
@@ -54,21 +54,21 @@ pub(super) async fn let_in(
             error => error.into(),
         });
     }
-    let caller = MountUnchanged::require(&edge.mounts, way.clone(), way.by.clone(), caller);
+    let caller = MountUnchanged::require(&edge.mounts, target.clone(), target.by.clone(), caller);
     // A request without a command has no precondition that would notice a revoked key.
-    if asked.terms.leaves_no_record {
+    if asked.options.is_unaudited {
         let judging = caller.basis.judge_again(By::Namespaces, edge.deadline()).await;
         if !judging.map_err(OperationError::from)? {
             return Err(NotAdmitted::UnknownKey.into());
         }
     }
-    parts.extensions.insert(Bearer::of_key(way.namespace.clone()));
-    parts.extensions.insert(Holder(caller));
+    parts.extensions.insert(Bearer::of_key(target.namespace.clone()));
+    parts.extensions.insert(AuthorizedCaller(caller));
     Ok(())
 }
 
-fn is_served(way: &Way, operation: Operation) -> bool {
-    let engine = way.mounted.as_ref().map(|mounted| mounted.mount.engine);
+fn is_served(target: &RequestTarget, operation: Operation) -> bool {
+    let engine = target.mounted.as_ref().map(|mounted| mounted.mount.engine);
     let is_store = matches!(engine, Some(Engine::KvV1 | Engine::KvV2));
-    (is_store || way.path.starts_with(MOUNT_OF_PATH)) && operation != Operation::Help
+    (is_store || target.path.starts_with(MOUNT_OF_PATH)) && operation != Operation::Help
 }

@@ -4,9 +4,9 @@
 //! caller is identified by IP address.
 
 use super::{
-    address::Way,
+    address::RequestTarget,
     api_key,
-    authorize::{self, Asked, Held},
+    authorize::{self, PresentedToken, RouteOperation},
     errors::Refusal,
     token_namespace,
 };
@@ -32,21 +32,25 @@ use zeroize::Zeroizing;
 /// The authorized caller, in the request's extensions: a token's principal, or an IP address on a public
 /// route.
 #[derive(Clone)]
-pub(crate) struct Holder(pub(crate) Caller);
+pub(crate) struct AuthorizedCaller(pub(crate) Caller);
 
 const TOKEN: &str = "x-vault-token";
 
 /// Authenticates and authorizes a request that needs a token. Its handler gets a [`Call`](crate::call::Call).
-pub(super) async fn let_in(edge: &Arc<Edge>, parts: &mut Parts, asked: Asked) -> Result<(), Refusal> {
+pub(super) async fn admit_with_credential(
+    edge: &Arc<Edge>,
+    parts: &mut Parts,
+    asked: RouteOperation,
+) -> Result<(), Refusal> {
     if let Some(key) = token(&parts.headers).filter(|token| api::keyed::is_one(token)) {
         let key = Zeroizing::new(key.to_vec());
-        return Box::pin(api_key::let_in(edge, parts, &key, asked)).await;
+        return Box::pin(api_key::admit_with_credential(edge, parts, &key, asked)).await;
     }
     let deadline = edge.deadline();
-    let way = Way::of(&parts.extensions).clone();
-    let (identified, held) = match identify(edge, parts, &way, deadline).await? {
-        Identified::As(identity, held) => (identity, held),
-        Identified::Not(reason, refusal) => {
+    let target = RequestTarget::of(&parts.extensions).clone();
+    let (identified, held) = match identify(edge, parts, &target, deadline).await? {
+        TokenLookup::As(identity, held) => (identity, held),
+        TokenLookup::Not(reason, refusal) => {
             // Only logs and counts the failure.
             let _ = admission::admit_as(edge, parts, Err(reason), Dialect::Vault, asked.action);
             return Err(refusal);
@@ -55,85 +59,94 @@ pub(super) async fn let_in(edge: &Arc<Edge>, parts: &mut Parts, asked: Asked) ->
     let account = held.as_ref().map(|held| named(held.token.account()));
     let mut caller =
         admission::admit_on_account(edge, parts, Ok(identified), account, Dialect::Vault, asked.action)?;
-    let way = token_namespace::way(edge, parts, way, held.as_ref()).await?;
-    caller.asked = Some(asked_by(held.as_ref(), &way, asked));
-    let bearer = authorize::authorize(edge, &mut caller, parts, way, held, asked).await?;
+    let target = token_namespace::retarget(edge, parts, target, held.as_ref()).await?;
+    caller.asked = Some(asked_by(held.as_ref(), &target, asked));
+    let bearer = authorize::authorize(edge, &mut caller, parts, target, held, asked).await?;
     parts.extensions.insert(bearer);
-    parts.extensions.insert(Holder(caller));
+    parts.extensions.insert(AuthorizedCaller(caller));
     Ok(())
 }
 
 /// Admits a request that needs no token. Its handler gets a [`PublicCall`](crate::call::PublicCall).
-pub(super) async fn let_anybody_in(edge: &Arc<Edge>, parts: &mut Parts, asked: Asked) -> Result<(), Refusal> {
-    let way = Way::of(&parts.extensions).clone();
+pub(super) async fn admit_anonymous(
+    edge: &Arc<Edge>,
+    parts: &mut Parts,
+    asked: RouteOperation,
+) -> Result<(), Refusal> {
+    let target = RequestTarget::of(&parts.extensions).clone();
     let mut caller = admission::admit_anybody(edge, parts, Dialect::Vault, asked.action)?;
-    caller.asked = Some(way.asked(asked.operation, &[], None));
-    authorize::authorize(edge, &mut caller, parts, way, None, asked).await?;
-    parts.extensions.insert(Holder(caller));
+    caller.asked = Some(target.asked(asked.operation, &[], None));
+    authorize::authorize(edge, &mut caller, parts, target, None, asked).await?;
+    parts.extensions.insert(AuthorizedCaller(caller));
     Ok(())
 }
 
 /// Admits a request that submits an unseal key or reads the progress. Clients send their token with every
 /// request; here it only identifies the caller in the audit log.
-pub(super) async fn let_share_holder_in(
+pub(super) async fn admit_share_holder(
     edge: &Arc<Edge>,
     parts: &mut Parts,
-    asked: Asked,
+    asked: RouteOperation,
 ) -> Result<(), Refusal> {
-    let way = Way::of(&parts.extensions).clone();
+    let target = RequestTarget::of(&parts.extensions).clone();
     let identified = match asked.operation {
         // Reading the progress is not audited, so the caller's identity is not needed.
         Operation::Read => None,
-        _ => identify(edge, parts, &way, edge.deadline()).await.ok(),
+        _ => identify(edge, parts, &target, edge.deadline()).await.ok(),
     };
-    let Some(Identified::As(identity, held)) = identified else {
-        return let_anybody_in(edge, parts, asked).await;
+    let Some(TokenLookup::As(identity, held)) = identified else {
+        return admit_anonymous(edge, parts, asked).await;
     };
     let account = held.as_ref().map(|held| named(held.token.account()));
     let caller =
         admission::admit_on_account(edge, parts, Ok(identity), account, Dialect::Vault, asked.action);
     let mut caller = caller?;
-    caller.asked = Some(asked_by(held.as_ref(), &way, asked));
-    authorize::authorize(edge, &mut caller, parts, way, None, asked).await?;
-    parts.extensions.insert(Holder(caller));
+    caller.asked = Some(asked_by(held.as_ref(), &target, asked));
+    authorize::authorize(edge, &mut caller, parts, target, None, asked).await?;
+    parts.extensions.insert(AuthorizedCaller(caller));
     Ok(())
 }
 
 /// Describes the request for the audit log. `held` is `None` for the root token of a development cluster.
-fn asked_by(held: Option<&Held>, way: &Way, asked: Asked) -> Arc<AskedPath> {
+fn asked_by(held: Option<&PresentedToken>, target: &RequestTarget, asked: RouteOperation) -> Arc<AskedPath> {
     match held {
-        Some(held) => way.asked(asked.operation, &held.token.content.policies, Some(held.token.id)),
-        None => way.asked(asked.operation, &[Token::ROOT.to_owned()], None),
+        Some(held) => target.asked(asked.operation, &held.token.content.policies, Some(held.token.id)),
+        None => target.asked(asked.operation, &[Token::ROOT.to_owned()], None),
     }
 }
 
 /// The result of looking up a request's token.
 #[allow(clippy::large_enum_variant, reason = "it is only returned and taken apart")]
-enum Identified {
-    As(Identity, Option<Held>),
+enum TokenLookup {
+    As(Identity, Option<PresentedToken>),
     /// The reason for the log, and the response.
     Not(Unidentified, Refusal),
 }
 
 /// Looks up the request's token, whose policies apply in its own namespace and those below. An identity
 /// without a lease is the root token of a development cluster.
-async fn identify(edge: &Edge, parts: &Parts, way: &Way, deadline: Instant) -> Result<Identified, Refusal> {
+async fn identify(
+    edge: &Edge,
+    parts: &Parts,
+    target: &RequestTarget,
+    deadline: Instant,
+) -> Result<TokenLookup, Refusal> {
     let presented = token(&parts.headers);
     let connection = &Arrival::of(&parts.extensions).connection;
     let identified = edge.identifier.identify_by_token(connection, presented);
     let denied = || Refusal::from(admission::NotAdmitted::Unidentified);
     let presented = match (identified, presented) {
-        (Ok(identity), _) => return Ok(Identified::As(identity, None)),
+        (Ok(identity), _) => return Ok(TokenLookup::As(identity, None)),
         (Err(Unidentified::TokenUnknown), Some(presented)) => presented,
         (Err(reason @ Unidentified::TokenMissing), _) => {
-            return Ok(Identified::Not(reason, Refusal::TokenMissing));
+            return Ok(TokenLookup::Not(reason, Refusal::TokenMissing));
         }
-        (Err(reason), _) => return Ok(Identified::Not(reason, denied())),
+        (Err(reason), _) => return Ok(TokenLookup::Not(reason, denied())),
     };
     let from = connection.remote.ip();
     guesses::allow_lookup(edge, presented, from, deadline).await?;
-    let on_the_way: Vec<&Namespace> = way.above.iter().chain([&way.namespace]).collect();
-    let elsewhere = token_namespace::elsewhere(edge, &on_the_way, presented, from, deadline).await?;
+    let on_the_way: Vec<&Namespace> = target.above.iter().chain([&target.namespace]).collect();
+    let elsewhere = token_namespace::foreign_namespace(edge, &on_the_way, presented, from, deadline).await?;
     let namespaces: Vec<&Namespace> = on_the_way.iter().copied().chain(&elsewhere).collect();
     let homes: Vec<&NamespacePath> = namespaces.iter().map(|namespace| &namespace.home).collect();
     let found = edge
@@ -142,7 +155,10 @@ async fn identify(edge: &Edge, parts: &Parts, way: &Way, deadline: Instant) -> R
         .await?;
     if found.is_none() {
         edge.guesses.count(from);
-        return Ok(Identified::Not(Unidentified::TokenUnknown, Refusal::InvalidToken));
+        return Ok(TokenLookup::Not(
+            Unidentified::TokenUnknown,
+            Refusal::InvalidToken,
+        ));
     }
     // A token is unusable outside its bound CIDRs. A root token is unusable outside its namespace and those
     // below.
@@ -151,7 +167,7 @@ async fn identify(edge: &Edge, parts: &Parts, way: &Way, deadline: Instant) -> R
     };
     let Some((at, token)) = found.filter(is_usable) else {
         // Not `InvalidToken`: a client that logged in again would be denied again.
-        return Ok(Identified::Not(Unidentified::TokenUnknown, denied()));
+        return Ok(TokenLookup::Not(Unidentified::TokenUnknown, denied()));
     };
     let namespace = namespaces[at].clone();
     let identity = Identity {
@@ -160,7 +176,10 @@ async fn identify(edge: &Edge, parts: &Parts, way: &Way, deadline: Instant) -> R
         // The token's policies authorize each request, so grants must not restrict it.
         grants: Arc::new(Grants::all()),
     };
-    Ok(Identified::As(identity, Some(Held { token, namespace })))
+    Ok(TokenLookup::As(
+        identity,
+        Some(PresentedToken { token, namespace }),
+    ))
 }
 
 fn named(name: String) -> Principal {
@@ -169,7 +188,7 @@ fn named(name: String) -> Principal {
 }
 
 /// Whether this is the root token of a development cluster, which has no lease.
-pub fn is_of_development(edge: &Edge, arrival: &Arrival, token: &str) -> bool {
+pub fn is_dev_root_token(edge: &Edge, arrival: &Arrival, token: &str) -> bool {
     let token = Some(token.as_bytes());
     edge.identifier
         .identify_by_token(&arrival.connection, token)

@@ -4,12 +4,12 @@
 //! if one fails, the request is authorized again ([`Judge`]). A request is denied only after a read barrier.
 
 use super::{
-    address::Way,
+    address::RequestTarget,
     body::{Body, BodyFormat, FieldTypes},
     errors::Refusal,
     fields::FieldSource,
     paths, policies, query,
-    routes::Terms,
+    routes::RouteOptions,
     wrapping,
 };
 use conclave_api::Edge;
@@ -43,15 +43,15 @@ use tokio::time::Instant;
 
 /// The operation of a request, with its route's audit action and options.
 #[derive(Clone, Copy)]
-pub(super) struct Asked {
+pub(super) struct RouteOperation {
     /// A write is an `Update` here, even if it creates something.
     pub(super) operation: Operation,
     pub(super) action: Action,
-    pub(super) terms: Terms,
+    pub(super) options: RouteOptions,
 }
 
 /// A presented token and the namespace that issued it. Its policy names refer to that namespace.
-pub(super) struct Held {
+pub(super) struct PresentedToken {
     pub(super) token: Lease<Token>,
     pub(super) namespace: Namespace,
 }
@@ -67,7 +67,7 @@ pub struct Bearer {
     pub(super) has_sudo: bool,
     /// `None` if policies do not restrict the caller.
     acl: Option<Arc<Acl>>,
-    asked: Option<Arc<Question>>,
+    asked: Option<Arc<PolicyRequest>>,
 }
 
 impl Bearer {
@@ -117,7 +117,7 @@ impl Bearer {
     }
 
     /// Removes the keys that the token's policies hide from a list response.
-    pub fn retain_shown(&self, keys: &mut Vec<String>) {
+    pub fn retain_visible(&self, keys: &mut Vec<String>) {
         let (Some(acl), Some(asked)) = (&self.acl, &self.asked) else {
             return;
         };
@@ -137,13 +137,13 @@ pub(super) async fn authorize(
     edge: &Arc<Edge>,
     caller: &mut Caller,
     parts: &mut Parts,
-    way: Arc<Way>,
-    held: Option<Held>,
-    asked: Asked,
+    target: Arc<RequestTarget>,
+    held: Option<PresentedToken>,
+    asked: RouteOperation,
 ) -> Result<Bearer, Refusal> {
-    let question = Arc::new(Question::read(edge, parts, way, held.as_ref(), asked).await?);
+    let question = Arc::new(PolicyRequest::read(edge, parts, target, held.as_ref(), asked).await?);
     let deadline = edge.deadline();
-    let judge = Arc::new(PolicyJudge {
+    let judge = Arc::new(PolicyAuthorizer {
         edge: edge.clone(),
         question: question.clone(),
         held,
@@ -151,9 +151,9 @@ pub(super) async fn authorize(
         lives_by: Mutex::default(),
         permission: OnceLock::new(),
     });
-    let leads_there = question.way.by.clone();
-    let mut decision = judge.decide(leads_there, By::Namespaces, deadline).await?;
-    if decision.permission.is_none() || asked.terms.leaves_no_record {
+    let path_preconditions = question.target.by.clone();
+    let mut decision = judge.decide(path_preconditions, By::Namespaces, deadline).await?;
+    if decision.permission.is_none() || asked.options.is_unaudited {
         decision = judge.decide_now(By::Namespaces, deadline).await?;
     }
     let Some(permission) = decision.permission else {
@@ -177,9 +177,9 @@ pub(super) async fn authorize(
         });
     };
     // The preflight requests of clients spend no use.
-    if token.uses_left.is_some() && !asked.terms.is_for_all {
+    if token.uses_left.is_some() && !asked.options.allows_any_token {
         caller.basis = std::mem::take(&mut caller.basis).spending(token.id);
-        if asked.terms.leaves_no_record {
+        if asked.options.is_unaudited {
             let subject = question.subject();
             token.uses_left = edge.operations.spend_use(caller, subject, deadline).await?;
         }
@@ -194,9 +194,9 @@ pub(super) async fn authorize(
 }
 
 /// Everything about a request that policies can depend on.
-struct Question {
-    asked: Asked,
-    way: Arc<Way>,
+struct PolicyRequest {
+    asked: RouteOperation,
+    target: Arc<RequestTarget>,
     /// The normalized path that policies match.
     path: Arc<str>,
     parameters: RequestParameters,
@@ -217,21 +217,21 @@ enum RequestParameters {
     },
 }
 
-impl Question {
+impl PolicyRequest {
     async fn read(
         edge: &Edge,
         parts: &mut Parts,
-        way: Arc<Way>,
-        held: Option<&Held>,
-        asked: Asked,
+        target: Arc<RequestTarget>,
+        held: Option<&PresentedToken>,
+        asked: RouteOperation,
     ) -> Result<Self, Refusal> {
-        let wrap_for = wrapping::wanted(&parts.headers)?;
+        let wrap_for = wrapping::requested_ttl(&parts.headers)?;
         let is_write = matches!(asked.operation, Operation::Update | Operation::Patch);
-        let is_ruled = held.is_some_and(|held| !held.token.content.is_root());
+        let is_restricted = held.is_some_and(|held| !held.token.content.is_root());
         let parameters = if !is_write {
             let query = parts.uri.query().map(query::without_listing);
             query.map_or(RequestParameters::None, RequestParameters::Query)
-        } else if is_ruled && !asked.terms.takes_a_file {
+        } else if is_restricted && !asked.options.has_file_body {
             let object = Body::read_early(edge, &mut parts.extensions).await?.to_object()?;
             let format = parts.extensions.get::<BodyFormat>();
             let declared = format
@@ -246,16 +246,16 @@ impl Question {
         };
         Ok(Self {
             asked,
-            secret: secret_at(&way),
-            path: paths::judged(&way.path, asked.operation),
-            way,
+            secret: secret_at(&target),
+            path: paths::for_policies(&target.path, asked.operation),
+            target,
             parameters,
             wrap_for,
         })
     }
 
     fn namespace(&self) -> &NamespacePath {
-        &self.way.namespace.path
+        &self.target.namespace.path
     }
 
     fn request(&self, operation: Operation) -> Request<'_> {
@@ -276,8 +276,8 @@ impl Question {
     /// The path without its trailing slash, if the handler may ignore that slash: `DELETE sys/mounts/kv/` removes
     /// `sys/mounts/kv`. In the name of a secret the slash is significant.
     fn path_without_slash(&self) -> Option<&str> {
-        self.way.mounted.as_ref()?;
-        let names_secret = self.way.backend.trailing_slash_is_significant;
+        self.target.mounted.as_ref()?;
+        let names_secret = self.target.backend.trailing_slash_is_significant;
         let is_single = matches!(self.asked.operation, Operation::Read | Operation::Delete);
         self.path.strip_suffix('/').filter(|_| is_single && !names_secret)
     }
@@ -291,20 +291,20 @@ impl Question {
 }
 
 /// The secret that a resolved path names, if any.
-fn secret_at(way: &Way) -> Option<FullName> {
-    let mounted = way.mounted.as_ref()?;
-    let name = (way.backend.secret_name)(way.rest()?)?;
+fn secret_at(target: &RequestTarget) -> Option<FullName> {
+    let mounted = target.mounted.as_ref()?;
+    let name = (target.backend.secret_name)(target.rest()?)?;
     Some(mounted.store().secret(SecretName::new(name).ok()?))
 }
 
 /// Whether the secret that a request's path names exists.
-pub(super) fn is_secret_there<'a>(
+pub(super) fn secret_exists<'a>(
     edge: &'a Edge,
-    way: &'a Way,
+    target: &'a RequestTarget,
     deadline: Instant,
 ) -> BoxFuture<'a, Result<bool, OperationError>> {
     Box::pin(async move {
-        match secret_at(way) {
+        match secret_at(target) {
             Some(secret) => edge.operations.is_there(&secret, deadline).await,
             // The handler rejects an invalid name with a better message.
             None => Ok(true),
@@ -313,11 +313,11 @@ pub(super) fn is_secret_there<'a>(
 }
 
 /// Authorizes one request, and authorizes it again when a precondition fails.
-struct PolicyJudge {
+struct PolicyAuthorizer {
     edge: Arc<Edge>,
-    question: Arc<Question>,
+    question: Arc<PolicyRequest>,
     /// `None` if the request is allowed as long as its path resolves to the same mount.
-    held: Option<Held>,
+    held: Option<PresentedToken>,
     /// The request has spent a use of its token. It continues even if that was the last one.
     is_use_spent: AtomicBool,
     /// The parent of a limited-use token, while that parent is valid.
@@ -344,16 +344,16 @@ struct Decision {
     by: Vec<Precondition>,
 }
 
-impl PolicyJudge {
+impl PolicyAuthorizer {
     /// Decides from this node's applied state. `leads_there` are the preconditions of path resolution.
     async fn decide(
         &self,
-        leads_there: Vec<Precondition>,
+        path_preconditions: Vec<Precondition>,
         by: By,
         deadline: Instant,
     ) -> Result<Decision, OperationError> {
         let mut by_what = self.living()?;
-        by_what.extend(leads_there);
+        by_what.extend(path_preconditions);
         let mut decision = Decision {
             permission: Some(Permission {
                 has_sudo: true,
@@ -364,8 +364,8 @@ impl PolicyJudge {
             acl: None,
             by: by_what,
         };
-        let is_ruled = |held: &&Held| !held.token.content.is_root();
-        if let Some(Held { token, namespace }) = self.held.as_ref().filter(is_ruled) {
+        let is_restricted = |held: &&PresentedToken| !held.token.content.is_root();
+        if let Some(PresentedToken { token, namespace }) = self.held.as_ref().filter(is_restricted) {
             let rights = policies::acl_for_token(&self.edge, namespace, &token.content, by, deadline);
             let (acl, unchanged) = rights.await?;
             decision.permission = self.allowed(&acl, deadline).await?;
@@ -377,9 +377,9 @@ impl PolicyJudge {
 
     /// Decides after a read barrier.
     async fn decide_now(&self, by: By, deadline: Instant) -> Result<Decision, OperationError> {
-        let (edge, way) = (&self.edge, &self.question.way);
+        let (edge, target) = (&self.edge, &self.question.target);
         let found = match &self.held {
-            Some(Held { token, namespace }) => {
+            Some(PresentedToken { token, namespace }) => {
                 let id = leases::By::Id(token.id);
                 edge.leases.find_now(&namespace.home, id, deadline).await?
             }
@@ -388,8 +388,8 @@ impl PolicyJudge {
                 None
             }
         };
-        let leads_there = way.look_again(edge, by, deadline).await?;
-        let mut decision = self.decide(leads_there, by, deadline).await?;
+        let path_preconditions = target.resolve_again(edge, by, deadline).await?;
+        let mut decision = self.decide(path_preconditions, by, deadline).await?;
         match found {
             Some(token) => decision.token = Some(token),
             None if self.held.is_none() || self.is_use_spent.load(Ordering::Acquire) => {}
@@ -404,7 +404,7 @@ impl PolicyJudge {
     /// Preconditions on the leases that must stay valid: the token until its use is spent, and the parent of
     /// a limited-use token.
     fn living(&self) -> io::Result<Vec<Precondition>> {
-        let Some(Held { token, .. }) = &self.held else {
+        let Some(PresentedToken { token, .. }) = &self.held else {
             return Ok(Vec::new());
         };
         let is_own_left = !self.is_use_spent.load(Ordering::Acquire);
@@ -427,16 +427,18 @@ impl PolicyJudge {
     }
 
     async fn allowed(&self, acl: &Acl, deadline: Instant) -> Result<Option<Permission>, OperationError> {
-        let Asked { operation, terms, .. } = self.question.asked;
+        let RouteOperation {
+            operation, options, ..
+        } = self.question.asked;
         let ordinary = Permission {
             has_sudo: false,
             limit: None,
         };
-        if terms.is_for_all {
+        if options.allows_any_token {
             return Ok(Some(ordinary));
         }
         if operation == Operation::Help {
-            return Ok(self.may_do_anything(acl).then_some(ordinary));
+            return Ok(self.has_any_capability(acl).then_some(ordinary));
         }
         let allowed = |operation| {
             let request = self.question.request(operation);
@@ -444,16 +446,18 @@ impl PolicyJudge {
             if let Some(path) = self.question.path_without_slash() {
                 allowed.with_sudo &= acl.decide(&Request { path, ..request })?.with_sudo;
             }
-            (allowed.with_sudo || !terms.want_sudo_to(self.question.asked.operation)).then_some(Permission {
-                has_sudo: allowed.with_sudo,
-                limit: allowed.limit,
-            })
+            (allowed.with_sudo || !options.requires_sudo_for(self.question.asked.operation)).then_some(
+                Permission {
+                    has_sudo: allowed.with_sudo,
+                    limit: allowed.limit,
+                },
+            )
         };
         let permission = allowed(operation);
-        if let (Some(is_there), Operation::Update) = (terms.is_there, operation) {
+        if let (Some(existence_check), Operation::Update) = (options.existence_check, operation) {
             let to_make = allowed(Operation::Create);
             // Usually `create` and `update` are both allowed or both denied, which saves the existence check.
-            if to_make != permission && !is_there(&self.edge, &self.question.way, deadline).await? {
+            if to_make != permission && !existence_check(&self.edge, &self.question.target, deadline).await? {
                 return Ok(to_make);
             }
         }
@@ -461,7 +465,7 @@ impl PolicyJudge {
     }
 
     /// Whether the token has any capability at or below the path, which is enough for help.
-    fn may_do_anything(&self, acl: &Acl) -> bool {
+    fn has_any_capability(&self, acl: &Acl) -> bool {
         let (namespace, path) = (
             self.question.namespace(),
             self.question.path.trim_end_matches('/'),
@@ -471,7 +475,7 @@ impl PolicyJudge {
     }
 }
 
-impl Judge for PolicyJudge {
+impl Judge for PolicyAuthorizer {
     fn judge(&self, by: By, deadline: Instant) -> BoxFuture<'_, Result<Judgement, Unjudged>> {
         Box::pin(async move {
             let decision = self.decide_now(by, deadline).await?;

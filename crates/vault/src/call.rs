@@ -1,8 +1,8 @@
 //! The first argument of a handler: an authorized request.
 
 use super::{
-    address::{Address, Way},
-    authenticate::Holder,
+    address::{Address, RequestTarget},
+    authenticate::AuthorizedCaller,
     authorize::Bearer,
 };
 use axum::extract::FromRequestParts;
@@ -57,14 +57,14 @@ impl PublicCall {
 
 impl<B> Call<B> {
     fn new(parts: &mut Parts, edge: &Arc<Edge>, bearer: B) -> Self {
-        let Holder(caller) = parts
+        let AuthorizedCaller(caller) = parts
             .extensions
             .remove()
             .expect("the router has admitted the caller");
         Self {
             edge: edge.clone(),
             caller,
-            address: Address::of(Way::of(&parts.extensions))
+            address: Address::of(RequestTarget::of(&parts.extensions))
                 .expect("where nothing is mounted no route is found"),
             bearer,
             arrival: Arrival::of(&parts.extensions).clone(),
@@ -95,7 +95,7 @@ impl Call {
     }
 
     /// Writes the audit entry for a lookup of `what`. Afterwards this node's state is current.
-    pub fn look<'a>(&'a self, what: &'a str) -> BoxFuture<'a, Result<(), OperationError>> {
+    pub fn audit_lookup<'a>(&'a self, what: &'a str) -> BoxFuture<'a, Result<(), OperationError>> {
         let operations = &self.edge.operations;
         Box::pin(async move {
             operations

@@ -77,9 +77,9 @@ pub fn deletion_time(version: &VersionFacts) -> String {
 /// A JSON object that is copied into a response verbatim.
 #[derive(Clone, Copy, Serialize)]
 #[serde(transparent)]
-pub struct AsItIs<'a>(&'a RawValue);
+pub struct RawObject<'a>(&'a RawValue);
 
-impl<'a> AsItIs<'a> {
+impl<'a> RawObject<'a> {
     pub fn new(object: &'a Object) -> Self {
         Self(serde_json::from_str(object.as_str()).expect("an object's text is JSON"))
     }
@@ -91,7 +91,7 @@ pub fn answer(caller: &Caller, data: &impl Serialize) -> Answer {
 }
 
 /// A 200 with `data` and a `lease_duration`, after which the client should read again.
-pub fn answer_for(caller: &Caller, data: &impl Serialize, lease: Duration) -> Answer {
+pub fn answer_with_lease(caller: &Caller, data: &impl Serialize, lease: Duration) -> Answer {
     let envelope = Envelope {
         lease_duration: lease.as_secs(),
         ..Envelope::new(&caller.request_id, Some(data), &[])
@@ -110,7 +110,7 @@ pub fn gone(caller: &Caller, data: &impl Serialize) -> Answer {
 }
 
 /// A 404 with only a warning.
-pub fn nothing_but(caller: &Caller, warning: String) -> Answer {
+pub fn not_found_with_warning(caller: &Caller, warning: String) -> Answer {
     enveloped::<()>(StatusCode::NOT_FOUND, caller, None, &[warning])
 }
 
@@ -129,16 +129,16 @@ pub fn accepted(caller: &Caller, warning: &str) -> Answer {
 }
 
 /// A 200 that repeats the fields of `data` at the top level, where old clients look for them.
-pub fn answer_on_top(caller: &Caller, data: &impl Serialize) -> Answer {
+pub fn answer_flattened(caller: &Caller, data: &impl Serialize) -> Answer {
     #[derive(Serialize)]
-    struct OnTop<'a, T: Serialize> {
+    struct FlattenedEnvelope<'a, T: Serialize> {
         #[serde(flatten)]
         envelope: Envelope<'a, T>,
         #[serde(flatten)]
         data: &'a T,
     }
     let envelope = Envelope::new(&caller.request_id, Some(data), &[]);
-    written(StatusCode::OK, &OnTop { envelope, data })
+    written(StatusCode::OK, &FlattenedEnvelope { envelope, data })
 }
 
 /// A 200 with a token in `auth`.

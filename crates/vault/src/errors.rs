@@ -78,7 +78,7 @@ impl Refusal {
     }
 
     /// Adds a hint on how to get a new root token to an authentication failure.
-    pub(super) fn where_tokens_are_lost(self) -> Self {
+    pub(super) fn with_root_token_hint(self) -> Self {
         match self {
             Self::TokenMissing | Self::InvalidToken | Self::NotAdmitted(NotAdmitted::Unidentified) => {
                 Self::Forbidden(format!(

@@ -22,7 +22,7 @@ fn addresses() {
         if !uri.path().starts_with('/') {
             return;
         }
-        if let Some(answer) = paths::elsewhere(&uri) {
+        if let Some(answer) = paths::redirect_to_clean(&uri) {
             // The target of a redirect is not redirected again.
             let headers = answer.headers();
             let Some(location) = headers.get(LOCATION) else {
@@ -30,14 +30,14 @@ fn addresses() {
             };
             let there = location.as_bytes().strip_prefix(b"/v1").expect("this API's");
             let there = Uri::try_from(there).expect("an address");
-            assert!(paths::elsewhere(&there).is_none(), "{there}");
+            assert!(paths::redirect_to_clean(&there).is_none(), "{there}");
         } else if let Ok(path) = paths::decoded(uri.path()) {
             let again = format!("/{}", paths::encoded(&path));
             assert_eq!(paths::decoded(&again).ok().as_deref(), Some(&*path));
             // Normalizing a path for authorization is idempotent.
             for operation in [Operation::Read, Operation::List] {
-                let judged = paths::judged(&Arc::from(&*path), operation);
-                assert_eq!(paths::judged(&judged, operation), judged);
+                let judged = paths::for_policies(&Arc::from(&*path), operation);
+                assert_eq!(paths::for_policies(&judged, operation), judged);
             }
         }
     });

@@ -1,7 +1,7 @@
 //! Path help (`?help=1`), for callers who have any capability on the path.
 
 use super::{
-    address::Way,
+    address::RequestTarget,
     errors::Refusal,
     fields::{Field, Kind},
     openapi,
@@ -15,29 +15,29 @@ use std::fmt::Write;
 
 /// The descriptions of all routes.
 pub(super) struct Help {
-    paths: Vec<Described>,
+    paths: Vec<RouteDescription>,
 }
 
 /// The description of one route.
-pub(super) struct Described {
+pub(super) struct RouteDescription {
     /// The router's pattern, such as `/kv2/data/{*path}`.
     pub(super) route: &'static str,
     pub(super) about: &'static str,
     pub(super) fields: Vec<Field>,
     pub(super) operations: Vec<Operation>,
-    pub(super) is_for_anybody: bool,
-    pub(super) wants_sudo: bool,
+    pub(super) is_public: bool,
+    pub(super) requires_sudo: bool,
 }
 
-impl Described {
+impl RouteDescription {
     pub(super) fn new(route: &'static str, at: &At) -> Self {
         Self {
             route,
             about: at.about,
             fields: at.fields.clone(),
             operations: at.operations().collect(),
-            is_for_anybody: at.is_for_anybody(),
-            wants_sudo: at.wants_sudo(),
+            is_public: at.is_public(),
+            requires_sudo: at.requires_sudo(),
         }
     }
 
@@ -51,26 +51,28 @@ impl Described {
 
 impl Help {
     pub(super) fn of(paths: &[(&'static str, At)]) -> Self {
-        let is_told = |(route, at): &&(&str, At)| !(at.leads_nowhere || route.ends_with('/'));
+        let is_told = |(route, at): &&(&str, At)| !(at.is_catch_all || route.ends_with('/'));
         let paths = paths.iter().filter(is_told);
         Self {
-            paths: paths.map(|(route, at)| Described::new(route, at)).collect(),
+            paths: paths
+                .map(|(route, at)| RouteDescription::new(route, at))
+                .collect(),
         }
     }
 
     /// Returns the help for a request's path. `route` is the route that matched, if any.
-    pub(super) fn answer(&self, route: Option<&str>, way: &Way) -> Result<Answer, Refusal> {
-        let nowhere = || way.leads_nowhere();
-        let mounted = way.mounted.as_ref().ok_or_else(nowhere)?;
-        let (text, paths) = if way.rest() == Some("") {
-            let paths = self.of_engine(way.backend.route_prefix);
-            (mount(&way.path, &paths), paths)
+    pub(super) fn answer(&self, route: Option<&str>, target: &RequestTarget) -> Result<Answer, Refusal> {
+        let nowhere = || target.no_route_error();
+        let mounted = target.mounted.as_ref().ok_or_else(nowhere)?;
+        let (text, paths) = if target.rest() == Some("") {
+            let paths = self.of_engine(target.backend.route_prefix);
+            (mount(&target.path, &paths), paths)
         } else {
             // A trailing slash makes no difference.
             let route = route.map(|route| route.trim_end_matches('/'));
             let path = self.paths.iter().find(|path| Some(path.route) == route);
             let path = path.ok_or_else(nowhere)?;
-            (self::path(&way.path, path), vec![path])
+            (self::path(&target.path, path), vec![path])
         };
         let openapi = openapi::document(openapi::paths(&paths, &mounted.path, None));
         let help = json!({ "help": text, "see_also": null, "openapi": openapi });
@@ -78,14 +80,14 @@ impl Help {
     }
 
     /// The routes of the backend with this route prefix.
-    pub(super) fn of_engine(&self, engine: &str) -> Vec<&Described> {
+    pub(super) fn of_engine(&self, engine: &str) -> Vec<&RouteDescription> {
         let paths = self.paths.iter();
         paths.filter(|path| path.parts().0 == engine).collect()
     }
 }
 
 /// The help text for a mount, which lists its routes.
-fn mount(path: &str, paths: &[&Described]) -> String {
+fn mount(path: &str, paths: &[&RouteDescription]) -> String {
     let mut text = format!("{path}\n\n## PATHS\n");
     for path in paths {
         let (_, route) = path.parts();
@@ -100,7 +102,7 @@ fn shown(route: &str) -> &str {
     if route.is_empty() { "/" } else { route }
 }
 
-fn path(asked: &str, path: &Described) -> String {
+fn path(asked: &str, path: &RouteDescription) -> String {
     let (_, route) = path.parts();
     let mut text = format!(
         "Request:        {asked}\nMatching Route: {}\n\n{}\n",

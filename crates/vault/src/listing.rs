@@ -18,7 +18,7 @@ pub fn answer(call: &Call, mut keys: Vec<String>) -> Result<Answer, Refusal> {
     keys.retain(|key| *key > after);
     keys.sort_unstable();
     keys.truncate(limit(call)?.unwrap_or(usize::MAX));
-    answer_as_they_are(call, keys)
+    answer_in_order(call, keys)
 }
 
 /// The error for a list that is too long to return without pagination.
@@ -38,16 +38,16 @@ pub async fn handles<T: Kept>(call: &Call, namespace: &NamespacePath) -> Result<
     if page.has_more && wanted.is_none() {
         return Err(too_many());
     }
-    answer_as_they_are(call, page.handles)
+    answer_in_order(call, page.handles)
 }
 
 /// Returns these names in the given order, without those that the token may not see.
-pub(super) fn answer_as_they_are(call: &Call, mut keys: Vec<String>) -> Result<Answer, Refusal> {
+pub(super) fn answer_in_order(call: &Call, mut keys: Vec<String>) -> Result<Answer, Refusal> {
     #[derive(Serialize)]
     struct Keys {
         keys: Vec<String>,
     }
-    call.bearer.retain_shown(&mut keys);
+    call.bearer.retain_visible(&mut keys);
     if keys.is_empty() {
         return Err(Refusal::Nothing);
     }

@@ -4,9 +4,9 @@ use crate::{
     call::Call,
     errors::Refusal,
     fields::{Field, Kind, Location, field},
-    help::{Described, Help},
+    help::{Help, RouteDescription},
     query,
-    routes::{At, Terms},
+    routes::{At, RouteOptions},
     version::VERSION,
 };
 use axum::Extension;
@@ -42,7 +42,9 @@ pub fn route() -> (&'static str, At) {
         At::new("What can be done at every mount where the token may do anything, as an OpenAPI document.");
     (
         ROUTE,
-        at.read(Action::Info, read).fields(&FIELDS).on(Terms::FOR_ALL),
+        at.read(Action::Info, read)
+            .fields(&FIELDS)
+            .with_options(RouteOptions::ANY_TOKEN),
     )
 }
 
@@ -83,7 +85,11 @@ pub(super) fn document(paths: Map<String, Value>) -> Value {
 }
 
 /// Builds the path items for a mount. `parameter`, if given, replaces the mount's path.
-pub(super) fn paths(described: &[&Described], mount: &str, parameter: Option<&str>) -> Map<String, Value> {
+pub(super) fn paths(
+    described: &[&RouteDescription],
+    mount: &str,
+    parameter: Option<&str>,
+) -> Map<String, Value> {
     let mount = match parameter {
         Some(parameter) => mounted_at(mount, parameter),
         None => mount.to_owned(),
@@ -104,7 +110,7 @@ fn mounted_at(mount: &str, parameter: &str) -> String {
     format!("{auth}{{{parameter}}}/")
 }
 
-fn described_path(path: &Described, route: &str, mount: Option<&str>) -> Value {
+fn described_path(path: &RouteDescription, route: &str, mount: Option<&str>) -> Value {
     let in_route = route.split('{').skip(1).filter_map(|part| part.split('}').next());
     let parameters = mount
         .into_iter()
@@ -114,10 +120,10 @@ fn described_path(path: &Described, route: &str, mount: Option<&str>) -> Value {
         ("description".to_owned(), path.about.into()),
         ("parameters".to_owned(), parameters.collect()),
     ]);
-    if path.wants_sudo {
+    if path.requires_sudo {
         item.insert("x-vault-sudo".to_owned(), true.into());
     }
-    if path.is_for_anybody {
+    if path.is_public {
         item.insert("x-vault-unauthenticated".to_owned(), true.into());
     }
     let can = |operation| path.operations.contains(&operation);
@@ -155,7 +161,7 @@ fn described_path(path: &Described, route: &str, mount: Option<&str>) -> Value {
     item.into()
 }
 
-fn operation(path: &Described, parameters: Option<Vec<Value>>, has_body: bool) -> Value {
+fn operation(path: &RouteDescription, parameters: Option<Vec<Value>>, has_body: bool) -> Value {
     let mut operation = json!({ "summary": path.about, "responses": { "200": { "description": "OK" } } });
     if let Some(parameters) = parameters {
         operation["parameters"] = parameters.into();

@@ -20,7 +20,7 @@ use std::{borrow::Cow, sync::Arc};
 
 /// Returns a redirect to the clean form of a URI, if that differs. The redirect preserves the method and
 /// body.
-pub(super) fn elsewhere(uri: &Uri) -> Option<Answer> {
+pub(super) fn redirect_to_clean(uri: &Uri) -> Option<Answer> {
     let path = cleaned(uri.path())?;
     let query = uri.query().map_or_else(String::new, |query| format!("?{query}"));
     let location = format!("/v1{}{query}", encoded(&path));
@@ -101,7 +101,7 @@ pub fn is_name(part: &str) -> bool {
 }
 
 /// Normalizes a path within a namespace for policy matching. The path of a list ends in a slash.
-pub(super) fn judged(path: &Arc<str>, operation: Operation) -> Arc<str> {
+pub(super) fn for_policies(path: &Arc<str>, operation: Operation) -> Arc<str> {
     // A policy name has several spellings, and none may bypass a rule for it.
     for policies in ["sys/policies/acl/", "sys/policy/"] {
         if let Some(name) = path.strip_prefix(policies) {
@@ -176,9 +176,9 @@ mod tests {
 
     #[test]
     fn policies_see_plain_paths() {
-        let judged = |path: &str, operation| {
+        let normalized = |path: &str, operation| {
             let path = decoded(path).unwrap_or_else(|refusal| panic!("{refusal:?}"));
-            super::judged(&path.into(), operation).to_string()
+            super::for_policies(&path.into(), operation).to_string()
         };
         for (path, operation, seen) in [
             ("/secret/data/a%2Fb%20c", Operation::Read, "secret/data/a/b c"),
@@ -187,7 +187,7 @@ mod tests {
             ("/sys/policy/%20Admin", Operation::Update, "sys/policy/admin"),
             ("/sys/policies/acl/A/", Operation::List, "sys/policies/acl/a/"),
         ] {
-            assert_eq!(judged(path, operation), seen);
+            assert_eq!(normalized(path, operation), seen);
         }
         assert!(decoded("/secret/data/%FF").is_err());
     }

@@ -10,7 +10,7 @@ use hyper::Uri;
 
 /// The version that a request selects.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Numbered {
+pub enum VersionSelector {
     Current,
     Version(Version),
     /// A number too large for any version to have.
@@ -59,12 +59,12 @@ pub fn flag_in(query: Option<&str>, name: &'static str) -> Result<bool, Refusal>
 }
 
 /// Parses the `version` parameter. 0 and negative numbers select the current version.
-pub fn version_in(query: Option<&str>) -> Result<Numbered, Refusal> {
+pub fn version_in(query: Option<&str>) -> Result<VersionSelector, Refusal> {
     let number = number_in(query, "version")?.unwrap_or(0);
     Ok(match version(number) {
-        _ if number <= 0 => Numbered::Current,
-        Some(version) => Numbered::Version(version),
-        None => Numbered::Never,
+        _ if number <= 0 => VersionSelector::Current,
+        Some(version) => VersionSelector::Version(version),
+        None => VersionSelector::Never,
     })
 }
 
@@ -94,24 +94,27 @@ pub(super) fn with_limit(uri: &Uri, limit: u64) -> Result<Uri, Refusal> {
 
 #[cfg(test)]
 mod tests {
-    use super::{super::fields::tests::said, *};
+    use super::{super::fields::tests::invalid_field, *};
 
     #[test]
     fn a_query_names_a_version() {
         let named = |query| version_in(Some(query)).unwrap();
         let two = Version::new(2).unwrap();
-        assert_eq!(version_in(None).unwrap(), Numbered::Current);
+        assert_eq!(version_in(None).unwrap(), VersionSelector::Current);
         for (query, expected) in [
-            ("version=2", Numbered::Version(two)),
-            ("x=1&version=2&version=3", Numbered::Version(two)),
-            ("version=0", Numbered::Current),
-            ("version=-1", Numbered::Current),
-            ("version=", Numbered::Current),
-            ("version=4294967296", Numbered::Never),
+            ("version=2", VersionSelector::Version(two)),
+            ("x=1&version=2&version=3", VersionSelector::Version(two)),
+            ("version=0", VersionSelector::Current),
+            ("version=-1", VersionSelector::Current),
+            ("version=", VersionSelector::Current),
+            ("version=4294967296", VersionSelector::Never),
         ] {
             assert_eq!(named(query), expected, "{query}");
         }
-        assert_eq!(said(version_in(Some("version=two")).unwrap_err()), "version");
+        assert_eq!(
+            invalid_field(version_in(Some("version=two")).unwrap_err()),
+            "version"
+        );
     }
 
     #[test]
@@ -126,8 +129,11 @@ mod tests {
         ] {
             assert_eq!(asked(query).unwrap(), expected, "{query:?}");
         }
-        assert_eq!(said(asked(Some("list=perhaps")).unwrap_err()), "list");
-        assert_eq!(said(asked(Some("list=true&scan=true")).unwrap_err()), "scan");
+        assert_eq!(invalid_field(asked(Some("list=perhaps")).unwrap_err()), "list");
+        assert_eq!(
+            invalid_field(asked(Some("list=true&scan=true")).unwrap_err()),
+            "scan"
+        );
     }
 
     #[test]

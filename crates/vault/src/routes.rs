@@ -5,9 +5,9 @@
 pub use super::fields::{Field, Kind, field};
 
 use super::{
-    address::{self, Way},
+    address::{self, RequestTarget},
     authenticate,
-    authorize::{self, Asked},
+    authorize::{self, RouteOperation},
     backend::Backends,
     body::{Body, BodyFormat, BodyLimit, FieldTypes},
     errors::{Refusal, invalid},
@@ -37,44 +37,45 @@ pub struct At {
     pub(super) about: &'static str,
     /// The request fields.
     pub(super) fields: Vec<Field>,
-    read: Option<Deed>,
-    list: Option<Deed>,
-    scan: Option<Deed>,
-    write: Option<Deed>,
-    patch: Option<Deed>,
-    delete: Option<Deed>,
-    terms: Terms,
+    read: Option<RouteHandler>,
+    list: Option<RouteHandler>,
+    scan: Option<RouteHandler>,
+    write: Option<RouteHandler>,
+    patch: Option<RouteHandler>,
+    delete: Option<RouteHandler>,
+    options: RouteOptions,
     /// The route affects the whole cluster, so a namespace's administrator must not reach it.
     is_only_in_root: bool,
     /// The body is the caller's own JSON, which may have any number of values.
     has_data_body: bool,
     /// The route has no operations. It exists only to return an error, such as a hint at the correct path.
-    pub(super) leads_nowhere: bool,
+    pub(super) is_catch_all: bool,
 }
 
 /// How requests to a route are authenticated, authorized and parsed.
 #[derive(Clone, Copy)]
-pub struct Terms {
+pub struct RouteOptions {
     pub callers: Callers,
     /// Every operation requires `sudo`.
-    pub wants_sudo: bool,
+    pub requires_sudo: bool,
     /// Only listing requires `sudo`.
-    pub listing_wants_sudo: bool,
+    pub list_requires_sudo: bool,
     /// Any token is allowed, and the handler filters the response by its policies.
-    pub is_for_all: bool,
+    pub allows_any_token: bool,
     /// The existence check. A write to something that does not exist needs `create` instead of `update`.
-    pub is_there: Option<IsThere>,
+    pub existence_check: Option<ExistenceCheck>,
     /// The handler proposes no command whose preconditions would catch stale permissions, so authorization
     /// uses a read barrier.
-    pub leaves_no_record: bool,
+    pub is_unaudited: bool,
     /// The body is a file, without fields that policies could restrict.
-    pub takes_a_file: bool,
+    pub has_file_body: bool,
     /// Field names are case-insensitive. Vault decodes these bodies into Go structs, and its CLI relies on that.
     pub ignores_field_case: bool,
 }
 
 /// Checks whether the object at a request's path exists, after a read barrier.
-pub type IsThere = for<'a> fn(&'a Edge, &'a Way, Instant) -> BoxFuture<'a, Result<bool, OperationError>>;
+pub type ExistenceCheck =
+    for<'a> fn(&'a Edge, &'a RequestTarget, Instant) -> BoxFuture<'a, Result<bool, OperationError>>;
 
 /// A check that runs once a caller without a token has been admitted, when the body may be read. Middleware puts an
 /// `Arc<dyn LoginCheck>` into the request's extensions.
@@ -97,54 +98,54 @@ pub enum Callers {
     ShareHolders(&'static [Operation]),
 }
 
-impl Terms {
+impl RouteOptions {
     const ORDINARY: Self = Self {
         callers: Callers::Holders,
-        wants_sudo: false,
-        listing_wants_sudo: false,
-        is_for_all: false,
-        is_there: None,
-        leaves_no_record: false,
-        takes_a_file: false,
+        requires_sudo: false,
+        list_requires_sudo: false,
+        allows_any_token: false,
+        existence_check: None,
+        is_unaudited: false,
+        has_file_body: false,
         ignores_field_case: false,
     };
-    pub const WANTS_SUDO: Self = Self {
-        wants_sudo: true,
+    pub const REQUIRES_SUDO: Self = Self {
+        requires_sudo: true,
         ..Self::ORDINARY
     };
-    pub const LISTING_WANTS_SUDO: Self = Self {
-        listing_wants_sudo: true,
+    pub const LIST_REQUIRES_SUDO: Self = Self {
+        list_requires_sudo: true,
         ..Self::ORDINARY
     };
-    pub const MAKES_SECRETS: Self = Self {
-        is_there: Some(authorize::is_secret_there),
+    pub const CREATES_SECRETS: Self = Self {
+        existence_check: Some(authorize::secret_exists),
         ..Self::ORDINARY
     };
     /// The options for a route whose writes can create or update.
-    pub const fn making(is_there: IsThere) -> Self {
+    pub const fn with_existence_check(existence_check: ExistenceCheck) -> Self {
         Self {
-            is_there: Some(is_there),
+            existence_check: Some(existence_check),
             ..Self::ORDINARY
         }
     }
-    pub const UNRECORDED: Self = Self {
-        leaves_no_record: true,
+    pub const UNAUDITED: Self = Self {
+        is_unaudited: true,
         ..Self::ORDINARY
     };
-    pub const FOR_ALL: Self = Self {
-        is_for_all: true,
-        ..Self::UNRECORDED
+    pub const ANY_TOKEN: Self = Self {
+        allows_any_token: true,
+        ..Self::UNAUDITED
     };
-    pub const SHOWN_TO_ALL: Self = Self {
+    pub const OPTIONAL_TOKEN: Self = Self {
         callers: Callers::WithOrWithoutToken,
-        ..Self::FOR_ALL
+        ..Self::ANY_TOKEN
     };
     pub(super) const UNWRAP: Self = Self {
         callers: Callers::WithOrWithoutToken,
         ..Self::ORDINARY
     };
-    pub const TAKES_A_FILE: Self = Self {
-        takes_a_file: true,
+    pub const FILE_BODY: Self = Self {
+        has_file_body: true,
         ..Self::ORDINARY
     };
     pub const LOGIN: Self = Self {
@@ -153,9 +154,9 @@ impl Terms {
     };
 
     /// Whether an operation on this route requires `sudo`.
-    pub(super) fn want_sudo_to(&self, operation: Operation) -> bool {
+    pub(super) fn requires_sudo_for(&self, operation: Operation) -> bool {
         let is_list = matches!(operation, Operation::List | Operation::Scan);
-        self.wants_sudo || (self.listing_wants_sudo && is_list)
+        self.requires_sudo || (self.list_requires_sudo && is_list)
     }
 }
 
@@ -166,7 +167,7 @@ pub fn table(backends: Backends, edge: Arc<Edge>) -> Router {
     let routed = |route, at: At| {
         let in_body = at.fields.iter().filter(|field| field.location == Location::Body);
         let declared = in_body.map(|field| (field.name, field.kind)).collect();
-        Routed(Arc::new(Route {
+        RouteService(Arc::new(Route {
             route,
             at,
             declared,
@@ -181,7 +182,8 @@ pub fn table(backends: Backends, edge: Arc<Edge>) -> Router {
         };
         router.route(route, routed)
     };
-    let nowhere = At::anything("Nothing.", Action::Info, address::nowhere).on(Terms::UNRECORDED);
+    let nowhere =
+        At::anything("Nothing.", Action::Info, address::nowhere).with_options(RouteOptions::UNAUDITED);
     let router = paths.into_iter().fold(Router::new(), add);
     router.fallback(routed(None, nowhere)).with_state(edge)
 }
@@ -198,12 +200,12 @@ struct Route {
 
 /// The handler for one operation of a route, with its audit action.
 #[derive(Clone)]
-struct Deed {
+struct RouteHandler {
     action: Action,
     handler: Arc<dyn Fn(Request, Arc<Edge>) -> BoxFuture<'static, Response> + Send + Sync>,
 }
 
-impl Deed {
+impl RouteHandler {
     fn new<H, T>(action: Action, handler: H) -> Self
     where
         H: Handler<T, Arc<Edge>>,
@@ -220,7 +222,7 @@ impl Deed {
 }
 
 /// Defines the builder methods that set each operation's handler.
-macro_rules! deeds {
+macro_rules! handler_setters {
     ($($(#[$documentation:meta])* $name:ident;)*) => {$(
         $(#[$documentation])*
         pub fn $name<H, T>(self, action: Action, handler: H) -> Self
@@ -228,13 +230,13 @@ macro_rules! deeds {
             H: Handler<T, Arc<Edge>>,
             T: 'static,
         {
-            Self { $name: Some(Deed::new(action, handler)), ..self }
+            Self { $name: Some(RouteHandler::new(action, handler)), ..self }
         }
     )*};
 }
 
 impl At {
-    deeds! {
+    handler_setters! {
         /// `GET`.
         read;
         /// `LIST`, and `GET` with `list=true`.
@@ -260,10 +262,10 @@ impl At {
             write: None,
             patch: None,
             delete: None,
-            terms: Terms::ORDINARY,
+            options: RouteOptions::ORDINARY,
             is_only_in_root: false,
             has_data_body: false,
-            leads_nowhere: false,
+            is_catch_all: false,
         }
     }
 
@@ -273,15 +275,15 @@ impl At {
         H: Handler<T, Arc<Edge>>,
         T: 'static,
     {
-        let deed = Some(Deed::new(action, handler));
+        let route_handler = Some(RouteHandler::new(action, handler));
         Self {
-            read: deed.clone(),
-            list: deed.clone(),
-            scan: deed.clone(),
-            write: deed.clone(),
-            patch: deed.clone(),
-            delete: deed,
-            leads_nowhere: true,
+            read: route_handler.clone(),
+            list: route_handler.clone(),
+            scan: route_handler.clone(),
+            write: route_handler.clone(),
+            patch: route_handler.clone(),
+            delete: route_handler,
+            is_catch_all: true,
             ..Self::new(about)
         }
     }
@@ -293,8 +295,8 @@ impl At {
     }
 
     /// Sets the route's options.
-    pub fn on(self, terms: Terms) -> Self {
-        Self { terms, ..self }
+    pub fn with_options(self, options: RouteOptions) -> Self {
+        Self { options, ..self }
     }
 
     /// Restricts the route to the root namespace.
@@ -324,19 +326,19 @@ impl At {
             Operation::Delete,
         ];
         ALL.into_iter()
-            .filter(|operation| self.deed(*operation).is_some())
+            .filter(|operation| self.route_handler(*operation).is_some())
     }
 
     /// Whether the route admits callers without a token.
-    pub(super) fn is_for_anybody(&self) -> bool {
-        self.terms.callers != Callers::Holders
+    pub(super) fn is_public(&self) -> bool {
+        self.options.callers != Callers::Holders
     }
 
-    pub(super) fn wants_sudo(&self) -> bool {
-        self.terms.wants_sudo
+    pub(super) fn requires_sudo(&self) -> bool {
+        self.options.requires_sudo
     }
 
-    fn deed(&self, operation: Operation) -> Option<&Deed> {
+    fn route_handler(&self, operation: Operation) -> Option<&RouteHandler> {
         match operation {
             Operation::Read => self.read.as_ref(),
             Operation::List => self.list.as_ref(),
@@ -353,77 +355,77 @@ impl Route {
     async fn answer(&self, request: Request, edge: Arc<Edge>) -> Result<Response, Refusal> {
         let at = &self.at;
         let (mut parts, body) = request.into_parts();
-        if at.is_only_in_root && !Way::of(&parts.extensions).namespace.is_root() {
+        if at.is_only_in_root && !RequestTarget::of(&parts.extensions).namespace.is_root() {
             return Err(invalid("operation only available in root namespace"));
         }
         let operation = operation(&parts)?;
         let is_write = matches!(operation, Operation::Update | Operation::Patch);
         // A handler that ignores the slash would write to a path that a policy denies.
-        if is_write && Way::of(&parts.extensions).path.ends_with('/') {
+        if is_write && RequestTarget::of(&parts.extensions).path.ends_with('/') {
             return Err(Refusal::WriteToFolder);
         }
         if operation == Operation::Patch {
             check_patch(&parts.headers)?;
         }
-        let deed = at.deed(operation);
-        let asked = Asked {
+        let route_handler = at.route_handler(operation);
+        let asked = RouteOperation {
             operation,
-            action: deed.map_or(Action::Info, |deed| deed.action),
-            terms: at.terms,
+            action: route_handler.map_or(Action::Info, |route_handler| route_handler.action),
+            options: at.options,
         };
-        let is_for_anybody = match at.terms.callers {
+        let is_public = match at.options.callers {
             Callers::Holders | Callers::ShareHolders(_) => false,
             Callers::Anybody => true,
             Callers::WithOrWithoutToken => {
                 authenticate::token(&parts.headers).is_none_or(wrapping::is_wrapping_token)
             }
         };
-        let format = self.body_format(&parts, operation, is_for_anybody);
+        let format = self.body_format(&parts, operation, is_public);
         parts.extensions.insert(format);
-        match at.terms.callers {
-            _ if is_for_anybody => {
-                authenticate::let_anybody_in(&edge, &mut parts, asked).await?;
+        match at.options.callers {
+            _ if is_public => {
+                authenticate::admit_anonymous(&edge, &mut parts, asked).await?;
                 if let Some(check) = parts.extensions.remove::<Arc<dyn LoginCheck>>() {
                     check.check(&mut parts).await?;
                 }
             }
             Callers::ShareHolders(theirs) if theirs.contains(&operation) => {
-                authenticate::let_share_holder_in(&edge, &mut parts, asked).await?;
+                authenticate::admit_share_holder(&edge, &mut parts, asked).await?;
             }
             Callers::ShareHolders(_) => {
-                let let_in = authenticate::let_in(&edge, &mut parts, asked).await;
-                let_in.map_err(Refusal::where_tokens_are_lost)?;
+                let admitted = authenticate::admit_with_credential(&edge, &mut parts, asked).await;
+                admitted.map_err(Refusal::with_root_token_hint)?;
             }
-            _ => authenticate::let_in(&edge, &mut parts, asked).await?,
+            _ => authenticate::admit_with_credential(&edge, &mut parts, asked).await?,
         }
         if operation == Operation::Help {
-            let way = Way::of(&parts.extensions);
-            return Ok(self.help.answer(self.route, way)?.into_response());
+            let target = RequestTarget::of(&parts.extensions);
+            return Ok(self.help.answer(self.route, target)?.into_response());
         }
         // This comes after authorization, so that a denied caller does not learn which methods the path
         // supports.
-        let deed = deed.ok_or(Refusal::UnsupportedOperation)?;
+        let route_handler = route_handler.ok_or(Refusal::UnsupportedOperation)?;
         Fields::check_query(parts.uri.query(), &at.fields)?;
         if is_write && at.fields.iter().any(|field| field.location == Location::Body) {
             let body = Body::read_early(&edge, &mut parts.extensions).await?;
             Fields::read(&body)?.check(&at.fields)?;
         }
-        let wrap = wrapping::Wrap::wanted(&parts, asked.action)?;
+        let wrap = wrapping::Wrap::for_request(&parts, asked.action)?;
         if let Some(wrap) = &wrap {
             wrap.check_quota(&edge).await?;
         }
-        let response = (deed.handler)(Request::from_parts(parts, body), edge.clone()).await;
+        let response = (route_handler.handler)(Request::from_parts(parts, body), edge.clone()).await;
         Ok(match wrap {
             Some(wrap) => wrap.answer(&edge, response).await,
             None => response,
         })
     }
 
-    fn body_format(&self, parts: &Parts, operation: Operation, is_for_anybody: bool) -> BodyFormat {
-        let terms = self.at.terms;
+    fn body_format(&self, parts: &Parts, operation: Operation, is_public: bool) -> BodyFormat {
+        let options = self.at.options;
         let is_for_key_holders =
-            matches!(terms.callers, Callers::ShareHolders(theirs) if theirs.contains(&operation));
-        let limit = if is_for_anybody || is_for_key_holders {
+            matches!(options.callers, Callers::ShareHolders(theirs) if theirs.contains(&operation));
+        let limit = if is_public || is_for_key_holders {
             BodyLimit::Unauthenticated
         } else if self.at.has_data_body {
             BodyLimit::Data
@@ -431,7 +433,7 @@ impl Route {
             BodyLimit::Parameters
         };
         let mut format = BodyFormat::new(parts, limit);
-        format.ignores_case = terms.ignores_field_case;
+        format.ignores_case = options.ignores_field_case;
         format.declared = Some(self.declared.clone());
         format
     }
@@ -451,8 +453,10 @@ pub fn operation(parts: &Parts) -> Result<Operation, Refusal> {
 
 /// Requires the merge patch `Content-Type` for a `PATCH`.
 fn check_patch(headers: &HeaderMap) -> Result<(), Refusal> {
-    let said = headers.get(CONTENT_TYPE).ok_or(Refusal::Untyped)?.to_str().ok();
-    let media_type = said.and_then(|said| said.split(';').next()).unwrap_or_default();
+    let supplied = headers.get(CONTENT_TYPE).ok_or(Refusal::Untyped)?.to_str().ok();
+    let media_type = supplied
+        .and_then(|supplied| supplied.split(';').next())
+        .unwrap_or_default();
     if media_type
         .trim()
         .eq_ignore_ascii_case("application/merge-patch+json")
@@ -465,9 +469,9 @@ fn check_patch(headers: &HeaderMap) -> Result<(), Refusal> {
 
 /// The axum handler for a route.
 #[derive(Clone)]
-struct Routed(Arc<Route>);
+struct RouteService(Arc<Route>);
 
-impl Handler<(), Arc<Edge>> for Routed {
+impl Handler<(), Arc<Edge>> for RouteService {
     type Future = BoxFuture<'static, Response>;
 
     fn call(self, request: Request, edge: Arc<Edge>) -> Self::Future {

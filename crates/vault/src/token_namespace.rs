@@ -3,7 +3,9 @@
 //! Outside the root namespace, a token or lease ID ends in its namespace's ID. As in OpenBao, a request about
 //! one is authorized and executed in that namespace, whichever namespace it was sent to.
 
-use super::{address::Way, authorize::Held, body::Body, errors::Refusal, fields::Fields, lease_id};
+use super::{
+    address::RequestTarget, authorize::PresentedToken, body::Body, errors::Refusal, fields::Fields, lease_id,
+};
 use conclave_api::Edge;
 use conclave_service::{
     leases::{Names, Token},
@@ -16,11 +18,11 @@ use tokio::time::Instant;
 
 /// Generates a token and its accessor. The token is `s.…`, or `s.….ID` outside the root namespace.
 pub(super) fn token_names(namespace: &Namespace) -> Names {
-    Names::random_within(Token::PREFIX, &ending(namespace))
+    Names::random_within(Token::PREFIX, &id_suffix(namespace))
 }
 
 /// The suffix of tokens and lease IDs in a namespace.
-pub fn ending(namespace: &Namespace) -> String {
+pub fn id_suffix(namespace: &Namespace) -> String {
     if namespace.is_root() {
         String::new()
     } else {
@@ -36,7 +38,7 @@ fn id_in_token(token: &str) -> Option<&str> {
 
 /// Finds the namespace that a presented token names, unless it is one of `these`. `from` is the caller's
 /// address.
-pub(super) async fn elsewhere(
+pub(super) async fn foreign_namespace(
     edge: &Edge,
     these: &[&Namespace],
     token: &[u8],
@@ -57,18 +59,18 @@ pub(super) async fn elsewhere(
 }
 
 /// Resolves the path again in the owning namespace if the request is about a token or lease of another one.
-pub(super) async fn way(
+pub(super) async fn retarget(
     edge: &Edge,
     parts: &mut Parts,
-    asked: Arc<Way>,
-    held: Option<&Held>,
-) -> Result<Arc<Way>, Refusal> {
+    asked: Arc<RequestTarget>,
+    held: Option<&PresentedToken>,
+) -> Result<Arc<RequestTarget>, Refusal> {
     let deadline = edge.deadline();
     let own = || held.map(|held| held.namespace.clone());
-    let namespace = match about(&asked.path) {
+    let namespace = match request_subject(&asked.path) {
         None => None,
-        Some(About::OwnToken) => own(),
-        Some(About::Named { field, in_path }) => {
+        Some(RequestSubject::OwnToken) => own(),
+        Some(RequestSubject::Named { field, in_path }) => {
             let named = match parts.method {
                 Method::POST | Method::PUT => {
                     let body = Body::read_early(edge, &mut parts.extensions).await?;
@@ -92,16 +94,17 @@ pub(super) async fn way(
     match namespace.filter(|namespace| namespace.home != asked.namespace.home) {
         None => Ok(asked),
         Some(namespace) => {
-            let way = Way::leading(edge, asked.backends, namespace.path.as_str(), &asked.path).await?;
-            let way = Arc::new(way);
-            parts.extensions.insert(way.clone());
-            Ok(way)
+            let target =
+                RequestTarget::leading(edge, asked.backends, namespace.path.as_str(), &asked.path).await?;
+            let target = Arc::new(target);
+            parts.extensions.insert(target.clone());
+            Ok(target)
         }
     }
 }
 
 /// The token or lease that a request is about.
-enum About<'a> {
+enum RequestSubject<'a> {
     OwnToken,
     /// The one in a body field, or otherwise in the path.
     Named {
@@ -110,11 +113,11 @@ enum About<'a> {
     },
 }
 
-fn about(path: &str) -> Option<About<'_>> {
+fn request_subject(path: &str) -> Option<RequestSubject<'_>> {
     if let Some(done) = path.strip_prefix("auth/token/") {
         return match done {
-            "lookup-self" | "renew-self" | "revoke-self" => Some(About::OwnToken),
-            "lookup" | "renew" | "revoke" | "revoke-orphan" => Some(About::Named {
+            "lookup-self" | "renew-self" | "revoke-self" => Some(RequestSubject::OwnToken),
+            "lookup" | "renew" | "revoke" | "revoke-orphan" => Some(RequestSubject::Named {
                 field: "token",
                 in_path: None,
             }),
@@ -123,7 +126,7 @@ fn about(path: &str) -> Option<About<'_>> {
     }
     let (done, in_path) = lease_id::asked(path.strip_prefix("sys/")?);
     let is_about_one = matches!((done, in_path), ("renew" | "revoke", _) | ("lookup", None));
-    is_about_one.then_some(About::Named {
+    is_about_one.then_some(RequestSubject::Named {
         field: lease_id::ID,
         in_path,
     })
@@ -148,10 +151,10 @@ mod tests {
 
     #[test]
     fn some_requests_are_about_what_they_name() {
-        let about = |path| match about(path) {
+        let request_subject = |path| match request_subject(path) {
             None => None,
-            Some(About::OwnToken) => Some(("own", None)),
-            Some(About::Named { field, in_path }) => Some((field, in_path)),
+            Some(RequestSubject::OwnToken) => Some(("own", None)),
+            Some(RequestSubject::Named { field, in_path }) => Some((field, in_path)),
         };
         for (path, expected) in [
             ("auth/token/renew-self", Some(("own", None))),
@@ -169,7 +172,7 @@ mod tests {
             ("sys/mounts", None),
             ("secret/data/a", None),
         ] {
-            assert_eq!(about(path), expected, "{path}");
+            assert_eq!(request_subject(path), expected, "{path}");
         }
     }
 }

@@ -2,10 +2,10 @@
 
 use super::{
     pending::NewLogin,
-    state::{Begun, NAMESPACE, Way},
+    state::{LoginFlow, LoginState, NAMESPACE},
 };
 use crate::{
-    login::{configured, role_name, unanswered},
+    login::{configured, provider_error, role_name},
     role::Role,
     role_codecs::Callback,
 };
@@ -26,7 +26,7 @@ use serde::Serialize;
 use tokio::time::Instant;
 
 #[derive(Serialize, Default)]
-struct Told {
+struct AuthUrlResponse {
     auth_url: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     user_code: Option<String>,
@@ -58,15 +58,15 @@ pub(super) async fn auth_url(call: PublicCall, body: Body) -> Result<Answer, Ref
     let role = role
         .ok_or_else(|| invalid(format!("role {name:?} could not be found")))?
         .record;
-    let begun = |way| Begun {
+    let begun = |way| LoginState {
         mount: address.mounted.mount.accessor.clone(),
         role: name,
         client_nonce,
         way,
     };
-    let told = match role.callback {
+    let payload = match role.callback {
         Callback::Device => {
-            if begun_without_nonce(&fields)? {
+            if lacks_client_nonce(&fields)? {
                 return Err(invalid("missing client_nonce"));
             }
             device(&edge, &caller, &address, &role, client, begun, deadline).await?
@@ -79,26 +79,31 @@ pub(super) async fn auth_url(call: PublicCall, body: Body) -> Result<Answer, Ref
             };
             if !is_allowed(&redirect_uri, &role.redirect_uris) {
                 // Vault's clients expect an empty `auth_url` in this case.
-                return Ok(envelope::answer(&caller, &Told::default()));
+                return Ok(envelope::answer(&caller, &AuthUrlResponse::default()));
             }
             let attempt = Attempt::new(redirect_uri, role.max_age_s);
-            let login =
-                NewLogin::new(&edge, &address, begun(Way::Browser(attempt.clone())), deadline).await?;
+            let login = NewLogin::new(
+                &edge,
+                &address,
+                begun(LoginFlow::Browser(attempt.clone())),
+                deadline,
+            )
+            .await?;
             let state = match namespace {
                 None => login.state.clone(),
                 Some(namespace) => format!("{}{NAMESPACE}{namespace}", login.state),
             };
             let providers = edge.identifier.providers();
-            let address_there = client.login_address(providers, &attempt, &state, &role.scopes, deadline);
-            let auth_url = address_there.await.map_err(|_| unanswered())?;
+            let login_url = client.login_address(providers, &attempt, &state, &role.scopes, deadline);
+            let auth_url = login_url.await.map_err(|_| provider_error())?;
             login.store(&edge, &caller, &address, deadline).await?;
-            Told {
+            AuthUrlResponse {
                 auth_url,
-                ..Told::default()
+                ..AuthUrlResponse::default()
             }
         }
     };
-    Ok(envelope::answer(&caller, &told))
+    Ok(envelope::answer(&caller, &payload))
 }
 
 /// The maximum length of a request field.
@@ -116,7 +121,7 @@ fn text(fields: &Fields, name: &'static str) -> Result<String, Refusal> {
     Ok(text)
 }
 
-fn begun_without_nonce(fields: &Fields) -> Result<bool, Refusal> {
+fn lacks_client_nonce(fields: &Fields) -> Result<bool, Refusal> {
     Ok(fields
         .string("client_nonce")?
         .is_none_or(|nonce| nonce.is_empty()))
@@ -128,16 +133,16 @@ async fn device(
     address: &Address,
     role: &Role,
     client: Client<'_>,
-    begun: impl FnOnce(Way) -> Begun,
+    begun: impl FnOnce(LoginFlow) -> LoginState,
     deadline: Instant,
-) -> Result<Told, Refusal> {
+) -> Result<AuthUrlResponse, Refusal> {
     let providers = edge.identifier.providers();
     let login = client.begin_device(providers, &role.scopes, deadline).await;
     let login = login.map_err(|error| match error {
-        FlowError::Provider(_) => unanswered(),
+        FlowError::Provider(_) => provider_error(),
         other => invalid(format!("error authorizing device: {other}")),
     })?;
-    let way = Way::Device(login.device_code.clone());
+    let way = LoginFlow::Device(login.device_code.clone());
     let pending = NewLogin::new(edge, address, begun(way), deadline).await?;
     let state = pending.state.clone();
     pending.store(edge, caller, address, deadline).await?;
@@ -150,9 +155,9 @@ async fn device(
             .interval
             .filter(|interval| *interval > 0)
             .unwrap_or(INTERVAL_S),
-        said => said,
+        supplied => supplied,
     };
-    Ok(Told {
+    Ok(AuthUrlResponse {
         user_code: whole.is_none().then(|| login.user_code.clone()),
         auth_url: whole.unwrap_or_else(|| login.verification_uri.clone()),
         state: Some(state),
@@ -232,12 +237,12 @@ mod tests {
 
     #[test]
     fn nobody_leaves_more_than_a_login_needs() {
-        let said = |length| {
+        let supplied = |length| {
             let body = format!(r#"{{"client_nonce":"{}"}}"#, "n".repeat(length));
             text(&Fields::read(body.as_bytes()).unwrap(), "client_nonce")
         };
-        assert_eq!(said(TEXT_BYTES_MAX).unwrap().len(), TEXT_BYTES_MAX);
-        assert!(said(TEXT_BYTES_MAX + 1).is_err());
+        assert_eq!(supplied(TEXT_BYTES_MAX).unwrap().len(), TEXT_BYTES_MAX);
+        assert!(supplied(TEXT_BYTES_MAX + 1).is_err());
     }
 
     #[test]

@@ -5,11 +5,11 @@ use super::{
     super::{
         claim_mapping::map_claims,
         config::Config,
-        login::{configured, unanswered},
+        login::{configured, provider_error},
         role::Role,
     },
     pending::PendingLogin,
-    state::{NAMESPACE, Way},
+    state::{LoginFlow, NAMESPACE},
 };
 use conclave_api::{Answer, Edge};
 use conclave_identity::jwt::{Attempt, Client, FlowError, Tokens};
@@ -20,7 +20,7 @@ use conclave_vault::{
     call::{Call, PublicCall},
     errors::{Refusal, invalid},
     fields::Fields,
-    logins::{LoggedIn, issue, login_preconditions, names, networks, refused},
+    logins::{AuthResult, issue, login_preconditions, names, networks, reject_login},
     query,
 };
 use jiff::Timestamp;
@@ -31,22 +31,22 @@ const LOG_TARGET: &str = "conclave::api::vault::logins::jwt::oidc::finish";
 
 pub(super) async fn callback(call: PublicCall) -> Result<Answer, Refusal> {
     let query = call.query().map(str::to_owned);
-    let said = |name| query::parameter(query.as_deref(), name).unwrap_or_default();
-    let login = Login::find(call.edge, call.caller, call.address, &said("state")).await?;
-    let Way::Browser(attempt) = &login.begun.content.way else {
+    let supplied = |name| query::parameter(query.as_deref(), name).unwrap_or_default();
+    let login = Login::find(call.edge, call.caller, call.address, &supplied("state")).await?;
+    let LoginFlow::Browser(attempt) = &login.begun.content.way else {
         return Err(expired());
     };
     login.end().await?;
-    let error = said("error");
+    let error = supplied("error");
     if !error.is_empty() {
         let known = ERRORS
             .into_iter()
             .find(|known| *known == error.trim().to_lowercase());
         let error = known.unwrap_or("an unknown error occurred at the issuer");
-        return Err(login.refused(failed(error)).await);
+        return Err(login.reject_login(failed(error)).await);
     }
-    login.check_nonce(&said("client_nonce")).await?;
-    let code = said("code");
+    login.check_nonce(&supplied("client_nonce")).await?;
+    let code = supplied("code");
     if code.is_empty() {
         return Err(failed("No code or id_token received."));
     }
@@ -70,7 +70,7 @@ pub(super) async fn poll(call: PublicCall, body: Body) -> Result<Answer, Refusal
         )
     };
     let mut login = Login::find(edge, caller, address, &text("state")?).await?;
-    let Way::Device(code) = &login.begun.content.way else {
+    let LoginFlow::Device(code) = &login.begun.content.way else {
         return Err(expired());
     };
     if let Err(refusal) = login.check_nonce(&text("client_nonce")?).await {
@@ -87,11 +87,11 @@ pub(super) async fn poll(call: PublicCall, body: Body) -> Result<Answer, Refusal
     match exchanged {
         // Clients match these codes and poll again.
         Err(FlowError::Refused(pending @ ("authorization_pending" | "slow_down"))) => Err(invalid(pending)),
-        Err(FlowError::Provider(_)) => Err(unanswered()),
+        Err(FlowError::Provider(_)) => Err(provider_error()),
         Err(error) => {
             login.end().await?;
             Err(login
-                .refused(invalid(format!("authorization failed: {error}")))
+                .reject_login(invalid(format!("authorization failed: {error}")))
                 .await)
         }
         Ok(tokens) => {
@@ -142,17 +142,17 @@ impl Login {
         revoking.await?.then_some(()).ok_or_else(expired)
     }
 
-    async fn check_nonce(&self, said: &str) -> Result<(), Refusal> {
+    async fn check_nonce(&self, supplied: &str) -> Result<(), Refusal> {
         let expected = &self.begun.content.client_nonce;
-        if expected.is_empty() || expected == said {
+        if expected.is_empty() || expected == supplied {
             return Ok(());
         }
-        Err(self.refused(invalid("invalid client_nonce")).await)
+        Err(self.reject_login(invalid("invalid client_nonce")).await)
     }
 
-    async fn refused(&self, refusal: Refusal) -> Refusal {
+    async fn reject_login(&self, refusal: Refusal) -> Refusal {
         let role = &self.begun.content.role;
-        refused(&self.edge, &self.caller, &self.address, role, refusal).await
+        reject_login(&self.edge, &self.caller, &self.address, role, refusal).await
     }
 
     /// Completes the login with an authorization code, or with the tokens that the device flow already
@@ -180,7 +180,7 @@ impl Login {
                 issue(edge, &caller, &self.address, who).await
             }
             Err(refusal @ Refusal::Provider(_)) => Err(refusal),
-            Err(refusal) => Err(self.refused(refusal).await),
+            Err(refusal) => Err(self.reject_login(refusal).await),
         }
     }
 
@@ -190,7 +190,7 @@ impl Login {
         role: &Role,
         code: Option<(&Attempt, &str)>,
         tokens: Option<Tokens>,
-    ) -> Result<LoggedIn, Refusal> {
+    ) -> Result<AuthResult, Refusal> {
         if !networks::include(&role.parameters.bound_cidrs, self.caller.remote.ip()) {
             return Err(OperationError::Denied.into());
         }
@@ -198,7 +198,7 @@ impl Login {
         let at = config.published()?;
         let client = client(config, &at)?;
         let wrong = |error: FlowError| match error {
-            FlowError::Provider(_) => unanswered(),
+            FlowError::Provider(_) => provider_error(),
             FlowError::Refused(_) => failed(&format!("Error exchanging oidc code: {error}")),
             FlowError::Token(_) => failed(&error.to_string()),
         };

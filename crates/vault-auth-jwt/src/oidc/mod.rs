@@ -11,7 +11,7 @@ mod pending;
 mod state;
 
 use conclave_cluster::model::Action;
-use conclave_vault::routes::{At, Kind, Terms, field};
+use conclave_vault::routes::{At, Kind, RouteOptions, field};
 
 pub(super) fn routes() -> [(&'static str, At); 3] {
     let state = field("state", Kind::Text, "Which login it is, as `auth_url` began it.");
@@ -35,7 +35,7 @@ pub(super) fn routes() -> [(&'static str, At); 3] {
                 "What the program will say again, so that nobody else can finish the login.",
             ),
         ])
-        .on(Terms::LOGIN);
+        .with_options(RouteOptions::LOGIN);
     let callback = At::new(
         "Finishes a login with what the issuer gave to the browser: `state`, `code` and `client_nonce`.",
     )
@@ -58,11 +58,11 @@ pub(super) fn routes() -> [(&'static str, At); 3] {
         .rejected()
         .in_query(),
     ])
-    .on(Terms::LOGIN);
+    .with_options(RouteOptions::LOGIN);
     let poll = At::new("Finishes the login of a device once somebody has agreed to it.")
         .write(Action::Login, finish::poll)
         .fields(&[state, client_nonce])
-        .on(Terms::LOGIN);
+        .with_options(RouteOptions::LOGIN);
     [
         ("/jwt/oidc/auth_url", begin),
         ("/jwt/oidc/callback", callback),

@@ -4,7 +4,7 @@
 //! while the budget for unauthenticated callers lasts. Otherwise it is encrypted into the `state` parameter, and
 //! nothing is stored until the provider has identified the user.
 
-use super::state::{Begun, PREFIX, TIME_MS};
+use super::state::{LOGIN_TTL_MS, LoginState, PREFIX};
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use conclave_api::Edge;
 use conclave_cluster::{
@@ -35,17 +35,17 @@ const AUDIT_ENTRIES_PER_LEASE: u32 = 2;
 pub(super) struct NewLogin {
     pub(super) state: String,
     /// `None` if `state` holds the login.
-    lease: Option<(Names, Begun)>,
+    lease: Option<(Names, LoginState)>,
 }
 
 /// A login that can be completed.
 pub(super) struct PendingLogin {
-    pub(super) content: Arc<Begun>,
+    pub(super) content: Arc<LoginState>,
     storage: Storage,
 }
 
 enum Storage {
-    Lease(Lease<Begun>),
+    Lease(Lease<LoginState>),
     Encrypted { id: String },
 }
 
@@ -56,7 +56,7 @@ struct EncryptedLogin {
     /// A restore gives the cluster a new ID, which revokes pending logins.
     cluster: Option<ClusterId>,
     expires_ms: u64,
-    login: Begun,
+    login: LoginState,
 }
 
 /// A lease that marks an encrypted `state` as used until that state has expired.
@@ -71,7 +71,7 @@ impl NewLogin {
     pub(super) async fn new(
         edge: &Edge,
         address: &Address,
-        login: Begun,
+        login: LoginState,
         deadline: Instant,
     ) -> Result<Self, OperationError> {
         let names = Names::random(PREFIX);
@@ -87,7 +87,7 @@ impl NewLogin {
         let login = EncryptedLogin {
             id: names.handle.to_string(),
             cluster: edge.cluster.cluster_id(),
-            expires_ms: edge.cluster.read_barrier(deadline).await?.now_ms() + TIME_MS,
+            expires_ms: edge.cluster.read_barrier(deadline).await?.now_ms() + LOGIN_TTL_MS,
             login,
         };
         let keyring = edge.sealer.keyring()?;
@@ -124,7 +124,7 @@ impl PendingLogin {
     ) -> Result<Option<Self>, OperationError> {
         let (leases, home) = (&edge.leases, address.home());
         if !state.starts_with(ENCRYPTED_PREFIX) {
-            let lease = leases.find_now::<Begun>(home, By::Bearer(state.as_bytes()), deadline);
+            let lease = leases.find_now::<LoginState>(home, By::Bearer(state.as_bytes()), deadline);
             return Ok(lease.await?.map(|lease| Self {
                 content: lease.content.clone(),
                 storage: Storage::Lease(lease),
@@ -224,8 +224,8 @@ async fn grant<T: Kept>(
 ) -> Result<(), OperationError> {
     let new = NewLease {
         parent: address.mounted.mount.anchor,
-        lifetime_ms: Some(TIME_MS),
-        last_ms: Some(TIME_MS),
+        lifetime_ms: Some(LOGIN_TTL_MS),
+        last_ms: Some(LOGIN_TTL_MS),
         uses: None,
         content,
     };
@@ -237,7 +237,7 @@ async fn grant<T: Kept>(
 
 #[cfg(test)]
 mod tests {
-    use super::{super::state::Way, *};
+    use super::{super::state::LoginFlow, *};
 
     const CLUSTER: Option<ClusterId> = Some(ClusterId([1; 16]));
 
@@ -246,11 +246,11 @@ mod tests {
             id: "id".to_owned(),
             cluster: CLUSTER,
             expires_ms: 1_000,
-            login: Begun {
+            login: LoginState {
                 mount: "auth_jwt_1".to_owned(),
                 role: "people".to_owned(),
                 client_nonce: "nonce".to_owned(),
-                way: Way::Device("code".to_owned()),
+                way: LoginFlow::Device("code".to_owned()),
             },
         }
     }

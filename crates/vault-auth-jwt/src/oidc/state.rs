@@ -6,29 +6,29 @@ use serde::{Deserialize, Serialize};
 
 /// An OIDC login that was started and is not complete.
 #[derive(Serialize, Deserialize)]
-pub(super) struct Begun {
+pub(super) struct LoginState {
     /// The accessor of its mount.
     pub(super) mount: String,
     pub(super) role: String,
     /// The nonce that the client must send again. May be empty.
     pub(super) client_nonce: String,
-    pub(super) way: Way,
+    pub(super) way: LoginFlow,
 }
 
-impl Kept for Begun {
+impl Kept for LoginState {
     const KIND: &'static str = "oidc login";
 }
 
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(super) enum Way {
+pub(super) enum LoginFlow {
     Browser(Attempt),
     /// The provider's device code.
     Device(String),
 }
 
 /// The time that a user has to complete a login.
-pub(super) const TIME_MS: u64 = 10 * 60 * 1000;
+pub(super) const LOGIN_TTL_MS: u64 = 10 * 60 * 1000;
 
 /// The prefix of a `state` that refers to a lease.
 pub(super) const PREFIX: &str = "st_";

@@ -12,7 +12,7 @@ use hyper::StatusCode;
 use serde_json::json;
 
 pub(super) async fn tokens(call: Call) -> Result<Answer, Refusal> {
-    call.look("how many tokens live").await?;
+    call.audit_lookup("how many tokens live").await?;
     let (mut total, leases) = (0_usize, &call.edge.leases);
     for namespace in namespaces(&call).await? {
         total += leases
@@ -24,7 +24,7 @@ pub(super) async fn tokens(call: Call) -> Result<Answer, Refusal> {
 }
 
 pub(super) async fn entities(call: Call) -> Result<Answer, Refusal> {
-    call.look("how many entities there are").await?;
+    call.audit_lookup("how many entities there are").await?;
     let mut total = 0;
     for namespace in namespaces(&call).await? {
         total += identity::count_entities(&call.edge, &namespace.home, call.deadline()).await?;

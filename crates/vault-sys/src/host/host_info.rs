@@ -16,7 +16,7 @@ use std::{
 use tokio::task::spawn_blocking;
 
 pub(super) async fn show(call: Call) -> Result<Answer, Refusal> {
-    call.look("the machine that a node runs on").await?;
+    call.audit_lookup("the machine that a node runs on").await?;
     // File system calls may block.
     let looked = spawn_blocking(in_current_span(look)).await;
     let (shown, warnings) =
@@ -138,9 +138,9 @@ fn host(now_s: u64) -> Result<Value, ProcError> {
     let (names, booted_s) = (system::uname(), procfs::boot_time_secs()?);
     let release = fs::read_to_string("/etc/os-release").unwrap_or_default();
     let platform = |name: &str| {
-        let mut said = release.lines().filter_map(|line| line.strip_prefix(name));
-        let said = said.find_map(|said| said.strip_prefix('='));
-        said.unwrap_or_default().trim_matches('"').to_owned()
+        let mut supplied = release.lines().filter_map(|line| line.strip_prefix(name));
+        let supplied = supplied.find_map(|supplied| supplied.strip_prefix('='));
+        supplied.unwrap_or_default().trim_matches('"').to_owned()
     };
     Ok(json!({
         "hostname": names.nodename().to_string_lossy(),

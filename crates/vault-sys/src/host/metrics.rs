@@ -21,10 +21,10 @@ pub(super) async fn show(headers: HeaderMap, call: Call) -> Result<Answer, Refus
         Some("prometheus") => true,
         Some(other) => return Err(invalid(format!("metric response format {other:?} unknown"))),
     };
-    if wants_text && wrapping::wanted(&headers)?.is_some() {
+    if wants_text && wrapping::requested_ttl(&headers)?.is_some() {
         return Err(invalid("only metrics as JSON can be wrapped"));
     }
-    call.look("metrics").await?;
+    call.audit_lookup("metrics").await?;
     let Some(text) = call.edge.metrics().await else {
         return Ok(errors::refuse(
             StatusCode::INTERNAL_SERVER_ERROR,
@@ -43,9 +43,10 @@ fn accepts_text(headers: &HeaderMap) -> bool {
     let mut accepted = headers
         .get_all(ACCEPT)
         .iter()
-        .filter_map(|said| said.to_str().ok());
-    accepted
-        .any(|said| said.starts_with("application/openmetrics-text") || said.contains("prometheus/telemetry"))
+        .filter_map(|supplied| supplied.to_str().ok());
+    accepted.any(|supplied| {
+        supplied.starts_with("application/openmetrics-text") || supplied.contains("prometheus/telemetry")
+    })
 }
 
 /// Converts Prometheus text to Vault's JSON format. Counters and samples are totals since the node started.

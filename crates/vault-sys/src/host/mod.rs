@@ -16,7 +16,7 @@ use conclave_vault::{
     call::Call,
     envelope,
     errors::Refusal,
-    routes::{At, Kind, Terms, field},
+    routes::{At, Kind, RouteOptions, field},
     tokens::MAX_TTL,
     version::VERSION,
 };
@@ -29,7 +29,7 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
             "/sys/host-info",
             At::new("The machine that this node runs on.")
                 .read(Info, host_info::show)
-                .on(Terms::WANTS_SUDO)
+                .with_options(RouteOptions::REQUIRES_SUDO)
                 .only_in_root(),
         ),
         (
@@ -65,13 +65,13 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
             "/sys/internal/counters/{counted}",
             At::new("Nothing: metrics say how many requests there are.")
                 .read(Info, counters::nothing_else)
-                .on(Terms::UNRECORDED),
+                .with_options(RouteOptions::UNAUDITED),
         ),
     ]
 }
 
 async fn show_configuration(call: Call) -> Result<Answer, Refusal> {
-    call.look("the configuration").await?;
+    call.audit_lookup("the configuration").await?;
     let shown = json!({
         "cluster_name": call.edge.cluster_name,
         "default_lease_ttl": MAX_TTL.as_secs(),
@@ -86,7 +86,7 @@ async fn show_configuration(call: Call) -> Result<Answer, Refusal> {
 
 /// Lists only the running version, because no history is stored.
 async fn list_versions(call: Call) -> Result<Answer, Refusal> {
-    call.look("since when a node runs its version").await?;
+    call.audit_lookup("since when a node runs its version").await?;
     let about = json!({
         "timestamp_installed": host_info::running_since(),
         "build_date": "",

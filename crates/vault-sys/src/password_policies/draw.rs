@@ -18,12 +18,12 @@ pub(super) struct Group {
 /// Generates a password. `wanted` has the minimum number of characters from each set. Returns `None` if the
 /// sets overlap in too many ways.
 pub(super) fn password(length: usize, groups: &[Group], wanted: Vec<usize>) -> Option<Zeroizing<String>> {
-    let mut passwords = Passwords {
+    let mut passwords = PasswordCounter {
         groups,
         counted: BTreeMap::new(),
     };
     let mut characters = Zeroizing::new(Vec::with_capacity(length));
-    let mut missing = Missing {
+    let mut missing = Remainder {
         group: 0,
         characters: length,
         of_sets: wanted,
@@ -46,7 +46,7 @@ pub(super) fn password(length: usize, groups: &[Group], wanted: Vec<usize>) -> O
 
 /// What a partly chosen password still needs.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
-struct Missing {
+struct Remainder {
     /// The index of the next group to draw from.
     group: usize,
     characters: usize,
@@ -54,7 +54,7 @@ struct Missing {
     of_sets: Vec<usize>,
 }
 
-impl Missing {
+impl Remainder {
     /// What remains after `taken` characters come from the next group.
     fn after(&self, group: &Group, taken: usize) -> Self {
         let mut of_sets = self.of_sets.clone();
@@ -70,17 +70,17 @@ impl Missing {
 }
 
 /// Counts passwords, with memoization. Counts reach 256^100, which `f64` holds with negligible error.
-struct Passwords<'g> {
+struct PasswordCounter<'g> {
     groups: &'g [Group],
-    counted: BTreeMap<Missing, f64>,
+    counted: BTreeMap<Remainder, f64>,
 }
 
-impl Passwords<'_> {
+impl PasswordCounter<'_> {
     /// The maximum number of memoized counts. Sets that do not overlap need about 100 each.
     const COUNTED_MAX: usize = 4_000;
 
     /// The number of ways to complete a password.
-    fn count(&mut self, missing: &Missing) -> Option<f64> {
+    fn count(&mut self, missing: &Remainder) -> Option<f64> {
         let later = self.groups.get(missing.group..).unwrap_or_default();
         let is_lost = |(set, wanted): (usize, &usize)| {
             *wanted > 0 && !later.iter().any(|group| group.sets.contains(&set))
@@ -106,7 +106,7 @@ impl Passwords<'_> {
     }
 
     /// Like [`Self::count`], if `taken` characters come from the next group.
-    fn count_taking(&mut self, missing: &Missing, taken: usize) -> Option<f64> {
+    fn count_taking(&mut self, missing: &Remainder, taken: usize) -> Option<f64> {
         let group = &self.groups[missing.group];
         let rest = self.count(&missing.after(group, taken))?;
         let mut ways = rest;
@@ -119,7 +119,7 @@ impl Passwords<'_> {
     }
 
     /// Draws how many characters come from the next group.
-    fn draw_taken(&mut self, missing: &Missing) -> Option<usize> {
+    fn draw_taken(&mut self, missing: &Remainder) -> Option<usize> {
         let mut drawn = fraction() * self.count(missing)?;
         let mut last_possible = 0;
         for taken in 0..=missing.characters {

@@ -63,11 +63,11 @@ const TEXT_BYTES_MAX: usize = 64 * 1024;
 
 /// A stored password policy. Fields added later need a default.
 #[derive(Serialize, Deserialize)]
-struct Kept {
+struct PasswordPolicy {
     text: String,
 }
 
-impl Record for Kept {
+impl Record for PasswordPolicy {
     const KIND: &'static str = "vault password policy";
 
     fn write(&self) -> Zeroizing<Vec<u8>> {
@@ -83,7 +83,7 @@ async fn list(call: Call) -> Result<Answer, Refusal> {
     let operations = &call.edge.operations;
     let what = "the names of vault password policies";
     let records = operations.see_records(&call.caller, call.home(), what, call.deadline());
-    listing::answer(&call, records.await?.names::<Kept>())
+    listing::answer(&call, records.await?.names::<PasswordPolicy>())
 }
 
 /// Reads a policy, or generates a password from it.
@@ -93,9 +93,12 @@ async fn read(call: Call, path: Rest) -> Result<Answer, Refusal> {
         None => (path.as_str(), false),
     };
     let operations = &call.edge.operations;
-    let what = format!("{} {name}", Kept::KIND);
+    let what = format!("{} {name}", PasswordPolicy::KIND);
     let records = operations.see_records(&call.caller, call.home(), &what, call.deadline());
-    let kept = records.await?.get::<Kept>(name).map_err(OperationError::from)?;
+    let kept = records
+        .await?
+        .get::<PasswordPolicy>(name)
+        .map_err(OperationError::from)?;
     let Some(kept) = kept else {
         return Ok(errors::refuse(StatusCode::NOT_FOUND, "policy does not exist"));
     };
@@ -103,13 +106,13 @@ async fn read(call: Call, path: Rest) -> Result<Answer, Refusal> {
         return Ok(envelope::answer(&call.caller, &json!({ "policy": kept.text })));
     }
     #[derive(Serialize)]
-    struct Generated<'a> {
+    struct GeneratedPassword<'a> {
         password: &'a str,
     }
     let later = |_| OperationError::Damaged("only a later version understands a password policy".to_owned());
     let rules = PasswordRules::read(&kept.text).map_err(later)?;
     let password = rules.password().ok_or_else(too_intricate)?;
-    let generated = Generated { password: &password };
+    let generated = GeneratedPassword { password: &password };
     Ok(envelope::answer(&call.caller, &generated))
 }
 
@@ -119,9 +122,9 @@ async fn write(call: Call, path: Rest, body: Body) -> Result<Answer, Refusal> {
         let reason = format!("a password policy's name has at most {NAME_BYTES_MAX} bytes");
         return Err(invalid(reason));
     }
-    let said = Fields::read(&body)?.string("policy")?;
-    let said = said.filter(|text| !text.is_empty());
-    let text = policies::plain(&said.ok_or_else(|| invalid("missing policy"))?)?;
+    let supplied = Fields::read(&body)?.string("policy")?;
+    let supplied = supplied.filter(|text| !text.is_empty());
+    let text = policies::plain(&supplied.ok_or_else(|| invalid("missing policy"))?)?;
     if text.len() > TEXT_BYTES_MAX {
         let reason = format!("a password policy has at most {} KiB", TEXT_BYTES_MAX / 1024);
         return Err(invalid(reason));
@@ -131,7 +134,7 @@ async fn write(call: Call, path: Rest, body: Body) -> Result<Answer, Refusal> {
     if rules.password().is_none() {
         return Err(too_intricate());
     }
-    change(&call, name, || Some(Kept { text: text.clone() })).await?;
+    change(&call, name, || Some(PasswordPolicy { text: text.clone() })).await?;
     Ok(envelope::done(&call.caller, &rules.warnings()))
 }
 
@@ -151,12 +154,12 @@ fn name_to_change(path: &Rest) -> Result<&str, Refusal> {
 async fn change(
     call: &Call,
     name: &str,
-    next: impl Fn() -> Option<Kept> + Send + Sync,
+    next: impl Fn() -> Option<PasswordPolicy> + Send + Sync,
 ) -> Result<(), OperationError> {
-    let change = |_: Result<Option<Arc<Kept>>, DamagedRecord>| Ok(next());
+    let change = |_: Result<Option<Arc<PasswordPolicy>>, DamagedRecord>| Ok(next());
     let operations = &call.edge.operations;
     operations
-        .change_record::<Kept>(&call.caller, call.home(), name, &change, call.deadline())
+        .change_record::<PasswordPolicy>(&call.caller, call.home(), name, &change, call.deadline())
         .await
 }
 

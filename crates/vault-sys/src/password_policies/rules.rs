@@ -94,7 +94,7 @@ fn read(fields: Vec<Field>) -> Result<PasswordRules, Fault> {
                     rules.add(rule)?;
                 }
             }
-            _ => rules.unknown.push(said(&name)),
+            _ => rules.unknown.push(quoted_key(&name)),
         }
     }
     if !LENGTHS.contains(&rules.length) {
@@ -136,7 +136,7 @@ impl PasswordRules {
                 match name.to_ascii_lowercase().as_str() {
                     "charset" => characters = printable(node)?,
                     "min-chars" => at_least = whole(node)?,
-                    _ => self.unknown.push(said(&name)),
+                    _ => self.unknown.push(quoted_key(&name)),
                 }
             }
             if characters.is_empty() && at_least > 0 {
@@ -181,7 +181,7 @@ fn printable(node: Node) -> Result<BTreeSet<char>, Fault> {
 }
 
 /// Quotes and truncates a key for a warning.
-fn said(name: &str) -> String {
+fn quoted_key(name: &str) -> String {
     let name: String = name.chars().take(40).collect();
     format!("{name:?}")
 }
@@ -216,7 +216,7 @@ mod tests {
 
     #[test]
     fn what_no_password_satisfies_is_no_policy() {
-        let charset = |said: &str| format!("length = 8 rule \"charset\" {{ {said} }}");
+        let charset = |supplied: &str| format!("length = 8 rule \"charset\" {{ {supplied} }}");
         for (text, reason) in [
             (String::new(), "between 4 and 100"),
             ("length = 8".to_owned(), "no charset specified"),

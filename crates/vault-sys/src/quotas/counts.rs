@@ -15,7 +15,7 @@ use std::{
 use tokio::time::Instant;
 
 /// Counts by quota and [source](source_of).
-pub(super) struct Counts(Mutex<LimiterMap<(u64, IpAddr), Counted>>);
+pub(super) struct Counts(Mutex<LimiterMap<(u64, IpAddr), Counter>>);
 
 impl Default for Counts {
     fn default() -> Self {
@@ -23,7 +23,7 @@ impl Default for Counts {
     }
 }
 
-struct Counted {
+struct Counter {
     interval_ends: Instant,
     left: u64,
     /// All requests are rejected until this time.
@@ -32,7 +32,7 @@ struct Counted {
 
 /// The result of counting a request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct Taken {
+pub(super) struct QuotaDecision {
     /// If the request is rejected, the time until the client may retry.
     pub(super) refused_for: Option<Duration>,
     /// The limit per interval and the remaining requests. `None` while the client is blocked.
@@ -45,16 +45,16 @@ impl Counts {
     const COUNTERS_MAX: usize = 111_000;
 
     /// Counts a request from this address.
-    pub(super) fn take(&self, quota: &Quota, from: IpAddr) -> Taken {
+    pub(super) fn take(&self, quota: &Quota, from: IpAddr) -> QuotaDecision {
         self.take_at(quota, from, Instant::now())
     }
 
-    fn take_at(&self, quota: &Quota, from: IpAddr, now: Instant) -> Taken {
+    fn take_at(&self, quota: &Quota, from: IpAddr, now: Instant) -> QuotaDecision {
         let (interval, block) = (
             Duration::from_secs(quota.interval_s),
             Duration::from_secs(quota.block_s),
         );
-        let begun = || Counted {
+        let begun = || Counter {
             interval_ends: now + interval,
             left: quota.requests(),
             blocked_until: None,
@@ -62,7 +62,7 @@ impl Counts {
         let mut counters = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let counted = counters.get_or_evict((quota.id, source_of(from)), begun);
         if let Some(until) = counted.blocked_until.filter(|until| now < *until) {
-            return Taken {
+            return QuotaDecision {
                 refused_for: Some(until - now),
                 of: None,
                 interval_left: until - now,
@@ -77,7 +77,7 @@ impl Counts {
             counted.blocked_until = Some(now + block);
         }
         counted.left = counted.left.saturating_sub(1);
-        Taken {
+        QuotaDecision {
             refused_for: is_refused.then_some(if block.is_zero() { interval_left } else { block }),
             of: Some((quota.requests(), counted.left)),
             interval_left,
@@ -85,7 +85,7 @@ impl Counts {
     }
 }
 
-impl Taken {
+impl QuotaDecision {
     /// Adds the `X-Ratelimit-` headers.
     pub(super) fn tell(&self, headers: &mut HeaderMap) {
         let Some((limit, remaining)) = self.of else { return };

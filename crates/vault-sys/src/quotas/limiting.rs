@@ -4,7 +4,7 @@
 //! was admitted, because the role is in its body.
 
 use super::{
-    counts::{Counts, Taken},
+    counts::{Counts, QuotaDecision},
     table::Table,
 };
 use axum::{
@@ -20,7 +20,7 @@ use conclave_server::Arrival;
 use conclave_service::operations::{Dialect, OperationError};
 use conclave_types::name::NamespacePath;
 use conclave_vault::{
-    address::{Address, Way},
+    address::{Address, RequestTarget},
     body::Body,
     errors::Refusal,
     fields::Fields,
@@ -48,10 +48,10 @@ struct Limits {
 }
 
 /// The deferred quota check for a login, stored in the request's extensions.
-struct ToBeCounted {
+struct LoginQuotaCheck {
     limits: Arc<Limits>,
     table: Arc<Table>,
-    taken: Arc<OnceLock<Taken>>,
+    taken: Arc<OnceLock<QuotaDecision>>,
 }
 
 async fn limit(State(limits): State<Arc<Limits>>, mut request: Request, next: Next) -> Response {
@@ -60,44 +60,44 @@ async fn limit(State(limits): State<Arc<Limits>>, mut request: Request, next: Ne
     let records = records.map_err(OperationError::from);
     let table = records.and_then(|records| Ok(Table::of(&records)?));
     let table = match table {
-        Ok(table) if table.is_empty() || table.exempts(Way::of(request.extensions())) => {
+        Ok(table) if table.is_empty() || table.exempts(RequestTarget::of(request.extensions())) => {
             return next.run(request).await;
         }
         Ok(table) => table,
         // Fail closed: without its quotas, a node cannot tell who exceeds them.
         Err(error) => return Refusal::from(error).into_response(),
     };
-    let way = Way::of(request.extensions()).clone();
+    let target = RequestTarget::of(request.extensions()).clone();
     let taken = Arc::new(OnceLock::new());
     let is_write = matches!(*request.method(), Method::POST | Method::PUT);
-    if is_write && table.asks_role(&way) {
-        let check: Arc<dyn LoginCheck> = Arc::new(ToBeCounted {
+    if is_write && table.asks_role(&target) {
+        let check: Arc<dyn LoginCheck> = Arc::new(LoginQuotaCheck {
             limits,
             table: table.clone(),
             taken: taken.clone(),
         });
         request.extensions_mut().insert(check);
-    } else if let Err(refusal) = limits.take(&table, &way, None, request.extensions(), &taken) {
+    } else if let Err(refusal) = limits.take(&table, &target, None, request.extensions(), &taken) {
         let (parts, _) = request.into_parts();
         let refusal = if table.settings.records_refusals {
             limits.record(&parts, refusal).await
         } else {
             refusal
         };
-        return told(refusal.into_response(), &table, &taken);
+        return with_limit_headers(refusal.into_response(), &table, &taken);
     }
-    told(next.run(request).await, &table, &taken)
+    with_limit_headers(next.run(request).await, &table, &taken)
 }
 
-impl LoginCheck for ToBeCounted {
+impl LoginCheck for LoginQuotaCheck {
     /// Counts a login against the quota of the role that it asks for.
     fn check<'a>(&'a self, parts: &'a mut Parts) -> BoxFuture<'a, Result<(), Refusal>> {
         Box::pin(async move {
             let Self { limits, table, taken } = self;
-            let way = Way::of(&parts.extensions).clone();
+            let target = RequestTarget::of(&parts.extensions).clone();
             let body = Body::read_early(&limits.edge, &mut parts.extensions).await?;
-            let role = requested_role(&limits.edge, &way, &body).await?;
-            match limits.take(table, &way, role.as_deref(), &parts.extensions, taken) {
+            let role = requested_role(&limits.edge, &target, &body).await?;
+            match limits.take(table, &target, role.as_deref(), &parts.extensions, taken) {
                 Err(refusal) if table.settings.records_refusals => Err(limits.record(parts, refusal).await),
                 taken => taken,
             }
@@ -106,9 +106,13 @@ impl LoginCheck for ToBeCounted {
 }
 
 /// The role that a login asks for. The login itself reports a malformed body.
-async fn requested_role(edge: &Edge, way: &Way, body: &Body) -> Result<Option<String>, OperationError> {
-    let login_role = way.backend.auth.and_then(|auth| auth.login_role);
-    let (Some(login_role), Some(address), Ok(fields)) = (login_role, Address::of(way), Fields::read(body))
+async fn requested_role(
+    edge: &Edge,
+    target: &RequestTarget,
+    body: &Body,
+) -> Result<Option<String>, OperationError> {
+    let login_role = target.backend.auth.and_then(|auth| auth.login_role);
+    let (Some(login_role), Some(address), Ok(fields)) = (login_role, Address::of(target), Fields::read(body))
     else {
         return Ok(None);
     };
@@ -116,7 +120,7 @@ async fn requested_role(edge: &Edge, way: &Way, body: &Body) -> Result<Option<St
 }
 
 /// Adds the rate limit headers, if they are enabled.
-fn told(mut response: Response, table: &Table, taken: &OnceLock<Taken>) -> Response {
+fn with_limit_headers(mut response: Response, table: &Table, taken: &OnceLock<QuotaDecision>) -> Response {
     if let Some(taken) = taken.get().filter(|_| table.settings.tells_limits) {
         taken.tell(response.headers_mut());
     }
@@ -127,12 +131,12 @@ impl Limits {
     fn take(
         &self,
         table: &Table,
-        way: &Way,
+        target: &RequestTarget,
         role: Option<&str>,
         extensions: &Extensions,
-        into: &OnceLock<Taken>,
+        into: &OnceLock<QuotaDecision>,
     ) -> Result<(), Refusal> {
-        let Some(quota) = table.quota(way, role) else {
+        let Some(quota) = table.quota(target, role) else {
             return Ok(());
         };
         let from = Arrival::of(extensions).connection.remote.ip();
@@ -140,7 +144,7 @@ impl Limits {
         match taken.refused_for {
             None => Ok(()),
             Some(retry_after) => Err(Refusal::OverQuota {
-                path: way.path.to_string(),
+                path: target.path.to_string(),
                 retry_after,
             }),
         }
@@ -154,7 +158,8 @@ impl Limits {
             Err(not_admitted) => return not_admitted.into(),
         };
         let operation = routes::operation(parts).ok();
-        caller.asked = operation.map(|operation| Way::of(&parts.extensions).asked(operation, &[], None));
+        caller.asked =
+            operation.map(|operation| RequestTarget::of(&parts.extensions).asked(operation, &[], None));
         let (operations, subject) = (
             &self.edge.operations,
             Subject::Other("a request over a vault quota"),

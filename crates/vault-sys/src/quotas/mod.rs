@@ -83,7 +83,7 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
 
 /// Lists the quotas whose namespace and mount exist. The others reappear if those are restored.
 async fn list(call: Call) -> Result<Answer, Refusal> {
-    call.look("the names of vault quotas").await?;
+    call.audit_lookup("the names of vault quotas").await?;
     let registry = call.edge.operations.registry();
     let records = registry.records(call.home(), call.deadline()).await;
     let records = records.map_err(OperationError::from)?;
@@ -100,7 +100,7 @@ async fn list(call: Call) -> Result<Answer, Refusal> {
 
 async fn read(call: Call, name: Rest) -> Result<Answer, Refusal> {
     let name = named(&name)?;
-    call.look(&told(name)).await?;
+    call.audit_lookup(&audit_description(name)).await?;
     let quota = present(&call, name).await?.ok_or(Refusal::Nothing)?;
     let path = path(&call, &quota.scope).await?.ok_or(Refusal::Nothing)?;
     let mut shown = SETTINGS.render(&quota);
@@ -118,7 +118,7 @@ async fn write(call: Call, name: Rest, body: Body) -> Result<Answer, Refusal> {
     let fields = Fields::read(&body)?;
     let scope = scope(&call, &fields).await?;
     let quota = Quota::read(scope, &fields)?;
-    let (root, what) = (NamespacePath::root(), told(name));
+    let (root, what) = (NamespacePath::root(), audit_description(name));
     let putting = call.change(&what, |draft| {
         let records = draft.records(&root)?;
         for other in records.names::<Quota>().iter().filter(|other| *other != name) {
@@ -138,14 +138,14 @@ async fn write(call: Call, name: Rest, body: Body) -> Result<Answer, Refusal> {
 
 async fn delete(call: Call, name: Rest) -> Result<Answer, Refusal> {
     let (name, root) = (named(&name)?, NamespacePath::root());
-    let what = told(name);
+    let what = audit_description(name);
     let deleting = call.change(&what, |draft| Ok(draft.delete::<Quota>(&root, name)?));
     deleting.await?;
     Ok(envelope::done(&call.caller, &[]))
 }
 
 /// Describes a quota for the audit log.
-fn told(name: &str) -> String {
+fn audit_description(name: &str) -> String {
     format!("{} {name}", Quota::KIND)
 }
 
@@ -162,10 +162,10 @@ async fn present(call: &Call, name: &str) -> Result<Option<Arc<Quota>>, Operatio
 
 /// Resolves the request's `path` and `role` to a scope.
 async fn scope(call: &Call, fields: &Fields) -> Result<Scope, Refusal> {
-    let said = fields.string(PATH)?.unwrap_or_default();
-    let said = said.strip_prefix('/').unwrap_or(&said);
+    let supplied = fields.string(PATH)?.unwrap_or_default();
+    let supplied = supplied.strip_prefix('/').unwrap_or(&supplied);
     let role = fields.string(ROLE)?.unwrap_or_default().to_string();
-    let found = call.edge.mounts.find("", said, call.deadline()).await?;
+    let found = call.edge.mounts.find("", supplied, call.deadline()).await?;
     let found = found.ok_or(Refusal::NoSuchNamespace)?;
     let (namespace, path) = (found.namespace.id().to_owned(), found.path.trim_end_matches('/'));
     if path.is_empty() {
@@ -182,7 +182,7 @@ async fn scope(call: &Call, fields: &Fields) -> Result<Scope, Refusal> {
         });
     }
     let mounted = found.mounted;
-    let mounted = mounted.ok_or_else(|| invalid(format!("invalid mount path {said:?}")))?;
+    let mounted = mounted.ok_or_else(|| invalid(format!("invalid mount path {supplied:?}")))?;
     let path = path.get(mounted.path.len()..).unwrap_or_default().to_owned();
     if !role.is_empty() {
         let refuse = |reason: &str| Err(invalid(format!("Mount path {:?} {reason}", mounted.path)));

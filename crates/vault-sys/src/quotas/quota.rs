@@ -185,9 +185,9 @@ pub(super) mod tests {
             let fields = Fields::read(body.as_bytes()).unwrap_or_else(|refusal| panic!("{refusal:?}"));
             Quota::read(quota(1.0, 1, 0).scope, &fields).ok()
         };
-        let said = read(r#"{"rate": "2.5", "interval": "1m"}"#).unwrap();
+        let supplied = read(r#"{"rate": "2.5", "interval": "1m"}"#).unwrap();
         assert_eq!(
-            (said.requests(), said.interval_s, said.is_inheritable),
+            (supplied.requests(), supplied.interval_s, supplied.is_inheritable),
             (3, 60, true)
         );
         for body in [

@@ -2,7 +2,7 @@
 
 use super::{quota::Quota, settings::Settings};
 use conclave_catalog::registry::{DamagedRecord, Record, Records};
-use conclave_vault::address::Way;
+use conclave_vault::address::RequestTarget;
 use std::{
     collections::{BTreeMap, HashMap},
     sync::Arc,
@@ -16,7 +16,7 @@ pub(super) struct Table {
     /// By namespace ID.
     of_namespaces: HashMap<String, Arc<Quota>>,
     /// By mount accessor.
-    of_mounts: HashMap<String, OfMount>,
+    of_mounts: HashMap<String, MountQuotas>,
 }
 
 /// Path prefixes that are not counted (`true`), or are counted although a shorter prefix is exempt.
@@ -43,7 +43,7 @@ impl Exemptions {
 
 /// The quotas of one mount.
 #[derive(Default)]
-struct OfMount {
+struct MountQuotas {
     whole: Option<Arc<Quota>>,
     paths: BTreeMap<String, Arc<Quota>>,
     /// By path prefix.
@@ -98,22 +98,25 @@ impl Table {
     }
 
     /// Whether a path is exempt, by its form within the namespace or by its full form.
-    pub(super) fn exempts(&self, way: &Way) -> bool {
-        let absolute = way.namespace.path_of(&way.path);
-        self.exempt.contain(&way.path)
+    pub(super) fn exempts(&self, target: &RequestTarget) -> bool {
+        let absolute = target.namespace.path_of(&target.path);
+        self.exempt.contain(&target.path)
             || self.exempt.contain(&absolute)
             || self.absolute_exempt.contain(&absolute)
     }
 
     /// Whether this is a login at a mount that has role-based quotas.
-    pub(super) fn asks_role(&self, way: &Way) -> bool {
-        way.rest() == Some("login") && self.of_mount(way).is_some_and(|quotas| !quotas.roles.is_empty())
+    pub(super) fn asks_role(&self, target: &RequestTarget) -> bool {
+        target.rest() == Some("login")
+            && self
+                .of_mount(target)
+                .is_some_and(|quotas| !quotas.roles.is_empty())
     }
 
     /// The most specific quota for a path and, for a login, a role.
-    pub(super) fn quota(&self, way: &Way, role: Option<&str>) -> Option<&Arc<Quota>> {
-        let of_mount = self.of_mount(way).and_then(|quotas| {
-            let path = way.rest().unwrap_or_default().trim_end_matches('/');
+    pub(super) fn quota(&self, target: &RequestTarget, role: Option<&str>) -> Option<&Arc<Quota>> {
+        let of_mount = self.of_mount(target).and_then(|quotas| {
+            let path = target.rest().unwrap_or_default().trim_end_matches('/');
             let begins = |end| quotas.beginnings.get(path.get(..end)?);
             role.and_then(|role| quotas.roles.get(&role.to_lowercase()))
                 .or_else(|| quotas.paths.get(path))
@@ -121,16 +124,16 @@ impl Table {
                 .or(quotas.whole.as_ref())
         });
         let above = || {
-            let of_each = way.above.iter().rev();
+            let of_each = target.above.iter().rev();
             let mut of_each = of_each.filter_map(|namespace| self.of_namespaces.get(namespace.id()));
             of_each.find(|quota| quota.is_inheritable)
         };
         of_mount
-            .or_else(|| self.of_namespaces.get(way.namespace.id()))
+            .or_else(|| self.of_namespaces.get(target.namespace.id()))
             .or_else(above)
     }
 
-    fn of_mount(&self, way: &Way) -> Option<&OfMount> {
-        self.of_mounts.get(&way.mounted.as_ref()?.mount.accessor)
+    fn of_mount(&self, target: &RequestTarget) -> Option<&MountQuotas> {
+        self.of_mounts.get(&target.mounted.as_ref()?.mount.accessor)
     }
 }

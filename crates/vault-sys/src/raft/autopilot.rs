@@ -26,7 +26,8 @@ pub(super) async fn state(call: Call) -> Result<Answer, Refusal> {
 }
 
 pub(super) async fn configuration(call: Call) -> Result<Answer, Refusal> {
-    call.look("by what members are told to be healthy").await?;
+    call.audit_lookup("by what members are told to be healthy")
+        .await?;
     let never = times::written(Duration::ZERO);
     let shown = json!({
         "cleanup_dead_servers": false,

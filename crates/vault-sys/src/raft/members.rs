@@ -19,7 +19,7 @@ use zeroize::Zeroizing;
 pub(crate) const JOIN: &str = "/sys/storage/raft/join";
 
 /// The timeout for a membership change, slightly below that of Vault's clients.
-const CHANGE_TIME: Duration = Duration::from_secs(50);
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(50);
 
 /// A member's name, or its Raft ID if the name is ambiguous.
 pub(super) fn name(members: &BTreeMap<RaftId, Member>, id: RaftId) -> String {
@@ -53,7 +53,7 @@ pub(super) async fn list(call: Call) -> Result<Answer, Refusal> {
 pub(super) async fn remove(call: Call, body: Body) -> Result<Answer, Refusal> {
     let (operator, member) = (&call.edge.operator, meant(&body)?);
     operator
-        .remove_member_called(&call.caller, &member, CHANGE_TIME)
+        .remove_member_called(&call.caller, &member, CHANGE_TIMEOUT)
         .await?;
     Ok(Answer::empty(StatusCode::NO_CONTENT))
 }
@@ -61,7 +61,7 @@ pub(super) async fn remove(call: Call, body: Body) -> Result<Answer, Refusal> {
 pub(super) async fn promote(call: Call, body: Body) -> Result<Answer, Refusal> {
     let (operator, member) = (&call.edge.operator, meant(&body)?);
     operator
-        .promote_member_called(&call.caller, &member, CHANGE_TIME)
+        .promote_member_called(&call.caller, &member, CHANGE_TIMEOUT)
         .await?;
     Ok(Answer::empty(StatusCode::NO_CONTENT))
 }
@@ -71,9 +71,9 @@ pub(super) async fn refuse_to_demote() -> Refusal {
 }
 
 fn meant(body: &Body) -> Result<Zeroizing<String>, Refusal> {
-    let said = Fields::read(body)?.string("server_id")?;
-    let said = said.filter(|said| !said.is_empty());
-    said.ok_or_else(|| invalid("no server id provided"))
+    let supplied = Fields::read(body)?.string("server_id")?;
+    let supplied = supplied.filter(|supplied| !supplied.is_empty());
+    supplied.ok_or_else(|| invalid("no server id provided"))
 }
 
 /// Explains how to add a node. It needs no token, because a joining node has none.

@@ -15,7 +15,7 @@ mod snapshot;
 pub(super) use members::{JOIN, join};
 
 use conclave_cluster::model::Action::Operate;
-use conclave_vault::routes::{At, Field, Kind, Terms, field};
+use conclave_vault::routes::{At, Field, Kind, RouteOptions, field};
 
 pub(super) fn routes() -> Vec<(&'static str, At)> {
     const MEMBER: [Field; 1] = [field("server_id", Kind::Text, "Which one: its name, or its id.")];
@@ -51,7 +51,7 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
             JOIN,
             At::new("Nothing: it says how a node joins.")
                 .write(Operate, join)
-                .on(Terms::LOGIN),
+                .with_options(RouteOptions::LOGIN),
         ),
         (
             "/sys/storage/raft/autopilot/state",
@@ -71,14 +71,14 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
             At::new("A backup of the whole cluster, in the archive that Vault's clients save.")
                 .read(Operate, snapshot::save)
                 .write(Operate, snapshot::refuse)
-                .on(Terms::TAKES_A_FILE)
+                .with_options(RouteOptions::FILE_BODY)
                 .only_in_root(),
         ),
         (
             "/sys/storage/raft/snapshot-force",
             At::new("Nothing: it says how a backup is restored.")
                 .write(Operate, snapshot::refuse)
-                .on(Terms::TAKES_A_FILE)
+                .with_options(RouteOptions::FILE_BODY)
                 .only_in_root(),
         ),
     ]

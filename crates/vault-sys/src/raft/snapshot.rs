@@ -15,7 +15,7 @@ use hyper::{
 };
 
 pub(super) async fn save(headers: HeaderMap, call: Call) -> Result<Answer, Refusal> {
-    if wrapping::wanted(&headers)?.is_some() {
+    if wrapping::requested_ttl(&headers)?.is_some() {
         return Err(invalid("a snapshot is too large to be wrapped"));
     }
     let edge = &call.edge;

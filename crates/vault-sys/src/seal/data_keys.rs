@@ -8,7 +8,7 @@ use conclave_vault::{
     envelope,
     errors::Refusal,
     fields::Fields,
-    routes::{At, Field, Kind, Terms, field},
+    routes::{At, Field, Kind, RouteOptions, field},
     times,
 };
 use hyper::StatusCode;
@@ -19,7 +19,7 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
     let rotated = |about| {
         At::new(about)
             .write(Operate, rotate)
-            .on(Terms::WANTS_SUDO)
+            .with_options(RouteOptions::REQUIRES_SUDO)
             .only_in_root()
     };
     let next = "Begins with another key for secrets, and seals all anew with it, a few at a time.";
@@ -28,7 +28,7 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
             .read(Operate, config)
             .write(Operate, configure)
             .fields(&CONFIG)
-            .on(Terms::UNRECORDED)
+            .with_options(RouteOptions::UNAUDITED)
             .only_in_root()
     };
     vec![
@@ -64,12 +64,12 @@ const CONFIG: [Field; 3] = [
 /// need no such count.
 async fn status(call: Call) -> Result<Answer, Refusal> {
     let standing = call.edge.operator.seal(&call.caller).await?;
-    let told = json!({
+    let payload = json!({
         "term": standing.seal.key_term,
         "encryptions": 0,
         "install_time": times::time_or_nothing(call.edge.sealer.data_key_made_ms()),
     });
-    Ok(envelope::answer_on_top(&call.caller, &told))
+    Ok(envelope::answer_flattened(&call.caller, &payload))
 }
 
 async fn rotate(call: Call) -> Result<Answer, Refusal> {
@@ -78,8 +78,8 @@ async fn rotate(call: Call) -> Result<Answer, Refusal> {
 }
 
 async fn config(call: Call) -> Answer {
-    let told = json!({ "enabled": false, "interval": 0, "max_operations": 0 });
-    envelope::answer(&call.caller, &told)
+    let payload = json!({ "enabled": false, "interval": 0, "max_operations": 0 });
+    envelope::answer(&call.caller, &payload)
 }
 
 /// Accepts only the default settings, because automatic rotation is not supported.

@@ -21,37 +21,37 @@ pub(super) const PGP_KEYS: Field = field(
 
 /// How to split the seal key, and the PGP keys to encrypt the shares for, if any.
 pub(super) async fn dealing(fields: &Fields, sharing: Sharing) -> Result<Dealing, Refusal> {
-    let said = fields.strings(PGP_KEYS.name)?.unwrap_or_default();
-    if said.is_empty() {
+    let supplied = fields.strings(PGP_KEYS.name)?.unwrap_or_default();
+    if supplied.is_empty() {
         return Ok(Dealing::in_clear(sharing));
     }
     // Check the count first, because parsing a key is slow.
-    if said.len() != usize::from(sharing.shares()) {
+    if supplied.len() != usize::from(sharing.shares()) {
         let reason = format!(
             "there must be one for each share: {} are wanted, and there are {} keys",
             sharing.shares(),
-            said.len()
+            supplied.len()
         );
         return Err(Refusal::field(PGP_KEYS.name, reason));
     }
-    let holders = read(PGP_KEYS.name, said).await?;
+    let holders = read(PGP_KEYS.name, supplied).await?;
     Dealing::encrypted(sharing, holders).map_err(|error| Refusal::field(PGP_KEYS.name, error))
 }
 
 /// Parses the single PGP key in a field, if it is set.
 pub(super) async fn key(fields: &Fields, name: &'static str) -> Result<Option<PgpKey>, Refusal> {
-    match fields.string(name)?.filter(|said| !said.is_empty()) {
-        Some(said) => Ok(read(name, vec![said.to_string()]).await?.pop()),
+    match fields.string(name)?.filter(|supplied| !supplied.is_empty()) {
+        Some(supplied) => Ok(read(name, vec![supplied.to_string()]).await?.pop()),
         None => Ok(None),
     }
 }
 
 /// Parses keys on a blocking thread, because verifying their signatures takes CPU time.
-async fn read(name: &'static str, said: Vec<String>) -> Result<Vec<PgpKey>, Refusal> {
+async fn read(name: &'static str, supplied: Vec<String>) -> Result<Vec<PgpKey>, Refusal> {
     let reading = spawn_blocking(in_current_span(move || {
-        let keys = said.iter().enumerate().map(|(at, said)| {
+        let keys = supplied.iter().enumerate().map(|(at, supplied)| {
             let refused = |reason: String| Refusal::field(name, format!("key {}: {reason}", at + 1));
-            let bytes = bytes_of(said).ok_or_else(|| refused("it is no base64".to_owned()))?;
+            let bytes = bytes_of(supplied).ok_or_else(|| refused("it is no base64".to_owned()))?;
             PgpKey::read(&bytes).map_err(|error| refused(error.to_string()))
         });
         keys.collect()
@@ -61,7 +61,7 @@ async fn read(name: &'static str, said: Vec<String>) -> Result<Vec<PgpKey>, Refu
 }
 
 /// Ignores white space, because the `base64` command wraps lines.
-fn bytes_of(said: &str) -> Option<Vec<u8>> {
-    let whole: String = said.split_ascii_whitespace().collect();
+fn bytes_of(supplied: &str) -> Option<Vec<u8>> {
+    let whole: String = supplied.split_ascii_whitespace().collect();
     STANDARD.decode(whole).ok()
 }

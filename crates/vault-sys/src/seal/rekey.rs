@@ -3,8 +3,8 @@
 
 use super::{
     pgp::{self, PGP_KEYS},
-    share::{self, GivenOut, KEY, SECRET_SHARES, SECRET_THRESHOLD},
-    share_holder::{BEGUN, ShareHolder, TAKES_SHARES},
+    share::{self, KEY, SECRET_SHARES, SECRET_THRESHOLD, UnsealKeys},
+    share_holder::{ATTEMPT_OPTIONS, ShareHolder, UPDATE_OPTIONS},
 };
 use conclave_api::Answer;
 use conclave_cluster::model::Action;
@@ -14,7 +14,7 @@ use conclave_vault::{
     envelope,
     errors::{Refusal, invalid},
     fields::Fields,
-    routes::{At, Field, Kind, Terms, field},
+    routes::{At, Field, Kind, RouteOptions, field},
 };
 use hyper::StatusCode;
 use serde::Serialize;
@@ -47,14 +47,14 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
                 field("nonce", Kind::Text, "If given, a deletion cancels only the rekey that has this nonce."),
                 field("stored_shares", Kind::Integer, "It has no effect.").informational(),
             ])
-            .on(BEGUN)
+            .with_options(ATTEMPT_OPTIONS)
             .only_in_root()
     };
     let updated = || {
         At::new("Takes a share of the present seal key; the last one gives the new shares.")
             .write(Operate, update)
             .fields(&[KEY, NONCE])
-            .on(TAKES_SHARES)
+            .with_options(UPDATE_OPTIONS)
             .only_in_root()
     };
     let verified = || {
@@ -65,19 +65,19 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
         .write(Operate, verify)
         .delete(Operate, restart_verification)
         .fields(&[KEY, NONCE])
-        .on(TAKES_SHARES)
+        .with_options(UPDATE_OPTIONS)
         .only_in_root()
     };
     let backed_up = || {
         At::new("Nothing: shares are kept nowhere.")
             .read(Operate, backup)
             .delete(Operate, delete_backup)
-            .on(Terms::UNRECORDED)
+            .with_options(RouteOptions::UNAUDITED)
             .only_in_root()
     };
     let recovery = || {
         let about = "Nothing: there are no recovery keys.";
-        At::anything(about, Operate, no_recovery_keys).on(Terms::UNRECORDED)
+        At::anything(about, Operate, no_recovery_keys).with_options(RouteOptions::UNAUDITED)
     };
     vec![
         ("/sys/rekey/init", begun()),
@@ -98,11 +98,11 @@ const AFTER_LEAK: &str = "after_leak";
 
 async fn status(holder: ShareHolder) -> Result<Answer, Refusal> {
     let rekeying = holder.edge.operator.rekeying();
-    told(&holder, rekeying.as_ref())
+    progress_response(&holder, rekeying.as_ref())
 }
 
 /// Responds with the progress of the rekey at this node.
-fn told(holder: &ShareHolder, rekeying: Option<&Rekeying>) -> Result<Answer, Refusal> {
+fn progress_response(holder: &ShareHolder, rekeying: Option<&Rekeying>) -> Result<Answer, Refusal> {
     let required = match holder.edge.operator.shared_seal() {
         None => return Err(not_shared()),
         Some(SharedSeal::Open(sharing)) => sharing.threshold(),
@@ -111,7 +111,7 @@ fn told(holder: &ShareHolder, rekeying: Option<&Rekeying>) -> Result<Answer, Ref
     let wanted = rekeying.map(|rekeying| rekeying.wanted);
     let fingerprints = rekeying.map(|rekeying| &rekeying.fingerprints);
     let verifying = rekeying.and_then(|rekeying| rekeying.verifying.as_ref());
-    let told = json!({
+    let payload = json!({
         "nonce": rekeying.map_or("", |rekeying| &rekeying.nonce),
         "started": rekeying.is_some(),
         "t": wanted.map_or(0, |wanted| wanted.threshold()),
@@ -123,7 +123,7 @@ fn told(holder: &ShareHolder, rekeying: Option<&Rekeying>) -> Result<Answer, Ref
         "verification_required": rekeying.is_some_and(|rekeying| rekeying.is_verified),
         "verification_nonce": verifying.map_or("", |verifying| &verifying.nonce),
     });
-    Ok(envelope::answer_on_top(&holder.caller, &told))
+    Ok(envelope::answer_flattened(&holder.caller, &payload))
 }
 
 async fn begin(holder: ShareHolder, body: Body) -> Result<Answer, Refusal> {
@@ -155,7 +155,7 @@ async fn begin(holder: ShareHolder, body: Body) -> Result<Answer, Refusal> {
     let new = NewRekey { dealing, replacing };
     let begun = operator.begin_rekey(&holder.caller, new).await;
     let begun = begun.map_err(|error| share::refused(&holder.edge, &holder.caller, error))?;
-    told(&holder, Some(&begun))
+    progress_response(&holder, Some(&begun))
 }
 
 async fn cancel(holder: ShareHolder, body: Body) -> Result<Answer, Refusal> {
@@ -177,11 +177,11 @@ async fn cancel(holder: ShareHolder, body: Body) -> Result<Answer, Refusal> {
 
 async fn update(holder: ShareHolder, body: Body) -> Result<Answer, Refusal> {
     #[derive(Serialize)]
-    struct Complete<'a> {
+    struct RekeyResponse<'a> {
         nonce: &'a str,
         complete: bool,
         #[serde(flatten)]
-        shares: GivenOut,
+        shares: UnsealKeys,
         pgp_fingerprints: Option<Vec<&'a str>>,
         backup: bool,
         verification_required: bool,
@@ -192,24 +192,24 @@ async fn update(holder: ShareHolder, body: Body) -> Result<Answer, Refusal> {
     let nonce = fields.string("nonce")?.unwrap_or_default();
     let rekeyed = edge
         .operator
-        .rekey_with(caller, &nonce, share::said(&fields)?)
+        .rekey_with(caller, &nonce, share::from_request(&fields)?)
         .await;
     match rekeyed.map_err(|error| share::refused(edge, caller, error))? {
-        Rekeyed::Progress(rekeying) => told(&holder, Some(&rekeying)),
+        Rekeyed::Progress(rekeying) => progress_response(&holder, Some(&rekeying)),
         Rekeyed::Dealt {
             shares,
             verification_nonce,
         } => {
-            let complete = Complete {
+            let complete = RekeyResponse {
                 nonce: &nonce,
                 complete: true,
-                shares: GivenOut::of(&shares),
+                shares: UnsealKeys::of(&shares),
                 pgp_fingerprints: share::fingerprints(&shares),
                 backup: false,
                 verification_required: verification_nonce.is_some(),
                 verification_nonce: verification_nonce.as_deref().unwrap_or_default(),
             };
-            Ok(envelope::answer_on_top(caller, &complete))
+            Ok(envelope::answer_flattened(caller, &complete))
         }
     }
 }
@@ -219,14 +219,14 @@ async fn verification(holder: ShareHolder) -> Result<Answer, Refusal> {
     let rekeying = holder.edge.operator.rekeying();
     let rekeying = rekeying.ok_or_else(|| invalid("no rekey configuration found"))?;
     let verifying = rekeying.verifying.as_ref();
-    let told = json!({
+    let payload = json!({
         "nonce": verifying.map_or("", |verifying| &verifying.nonce),
         "started": verifying.is_some(),
         "t": rekeying.wanted.threshold(),
         "n": rekeying.wanted.shares(),
         "progress": verifying.map_or(0, |verifying| verifying.progress),
     });
-    Ok(envelope::answer_on_top(&holder.caller, &told))
+    Ok(envelope::answer_flattened(&holder.caller, &payload))
 }
 
 async fn verify(holder: ShareHolder, body: Body) -> Result<Answer, Refusal> {
@@ -235,13 +235,13 @@ async fn verify(holder: ShareHolder, body: Body) -> Result<Answer, Refusal> {
     let nonce = fields.string("nonce")?.unwrap_or_default();
     let verified = edge
         .operator
-        .verify_rekey(caller, &nonce, share::said(&fields)?)
+        .verify_rekey(caller, &nonce, share::from_request(&fields)?)
         .await;
     match verified.map_err(|error| share::refused(edge, caller, error))? {
         Verified::Progress(_) => verification(holder).await,
         Verified::InForce => {
-            let told = json!({ "nonce": nonce.as_str(), "complete": true });
-            Ok(envelope::answer_on_top(caller, &told))
+            let payload = json!({ "nonce": nonce.as_str(), "complete": true });
+            Ok(envelope::answer_flattened(caller, &payload))
         }
     }
 }

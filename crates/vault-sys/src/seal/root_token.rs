@@ -6,8 +6,8 @@
 
 use super::{
     pgp,
-    share::{self, KEY, Shown},
-    share_holder::{BEGUN, ShareHolder, TAKES_SHARES},
+    share::{self, KEY, SecretText},
+    share_holder::{ATTEMPT_OPTIONS, ShareHolder, UPDATE_OPTIONS},
 };
 use base64::{
     Engine as _,
@@ -48,7 +48,7 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
             .write(Operate, begin)
             .delete(Operate, cancel)
             .fields(&[OTP, FOR_KEY])
-            .on(BEGUN)
+            .with_options(ATTEMPT_OPTIONS)
             .only_in_root()
     };
     let updated = || {
@@ -57,7 +57,7 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
         )
         .write(Operate, update)
         .fields(&[KEY, NONCE])
-        .on(TAKES_SHARES)
+        .with_options(UPDATE_OPTIONS)
         .only_in_root()
     };
     vec![
@@ -73,7 +73,7 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
                     field("encoded_token", Kind::Text, "The token as it was answered."),
                     field("otp", Kind::Text, "The one-time password."),
                 ])
-                .on(TAKES_SHARES),
+                .with_options(UPDATE_OPTIONS),
         ),
     ]
 }
@@ -95,42 +95,42 @@ struct Attempt {
     encoded_token: String,
     encoded_root_token: String,
     pgp_fingerprint: String,
-    otp: Shown,
+    otp: SecretText,
     otp_length: usize,
 }
 
 async fn attempt(holder: ShareHolder) -> Result<Answer, Refusal> {
-    told(&holder, None)
+    progress_response(&holder, None)
 }
 
 /// Responds with the progress. `otp` is a one-time password that was just generated for the caller.
-fn told(holder: &ShareHolder, otp: Option<Zeroizing<String>>) -> Result<Answer, Refusal> {
+fn progress_response(holder: &ShareHolder, otp: Option<Zeroizing<String>>) -> Result<Answer, Refusal> {
     let operator = &holder.edge.operator;
     let required = match operator.shared_seal() {
         None => return Err(not_shared()),
         Some(SharedSeal::Open(sharing)) => sharing.threshold(),
         Some(_) => 0,
     };
-    let mut told = Attempt {
+    let mut payload = Attempt {
         required,
-        otp: Shown(otp.unwrap_or_default()),
+        otp: SecretText(otp.unwrap_or_default()),
         otp_length: OTP_CHARACTERS,
         ..Attempt::default()
     };
     if let Some((gathering, new)) = operator.making_root_token() {
-        told = Attempt {
+        payload = Attempt {
             started: true,
             progress: gathering.progress,
             required: gathering.sharing.threshold(),
             nonce: gathering.nonce,
-            ..told
+            ..payload
         };
         match new {
-            NewRootToken::HiddenBy(password) => told.otp_length = password.len(),
-            NewRootToken::EncryptedFor(key) => told.pgp_fingerprint = key.fingerprint().to_owned(),
+            NewRootToken::HiddenBy(password) => payload.otp_length = password.len(),
+            NewRootToken::EncryptedFor(key) => payload.pgp_fingerprint = key.fingerprint().to_owned(),
         }
     }
-    Ok(envelope::answer_on_top(&holder.caller, &told))
+    Ok(envelope::answer_flattened(&holder.caller, &payload))
 }
 
 async fn begin(holder: ShareHolder, body: Body) -> Result<Answer, Refusal> {
@@ -142,7 +142,7 @@ async fn begin(holder: ShareHolder, body: Body) -> Result<Answer, Refusal> {
     let (new, made) = wanted(&fields).await?;
     let begun = edge.operator.begin_root_token(caller, new).await;
     begun.map_err(|error| share::refused(edge, caller, error))?;
-    told(&holder, made)
+    progress_response(&holder, made)
 }
 
 /// Parses how the token is to be protected. Also returns the one-time password if it was generated here.
@@ -178,7 +178,7 @@ async fn update(holder: ShareHolder, body: Body) -> Result<Answer, Refusal> {
     let ShareHolder { edge, caller } = &holder;
     let fields = Fields::read(&body)?;
     let nonce = fields.string("nonce")?.unwrap_or_default();
-    let share = share::said(&fields)?;
+    let share = share::from_request(&fields)?;
     let required = edge.operator.making_root_token();
     let required = required.map_or(0, |(gathering, _)| gathering.sharing.threshold());
     let entered = edge.operator.root_token_with(caller, &nonce, share).await;
@@ -192,7 +192,7 @@ async fn update(holder: ShareHolder, body: Body) -> Result<Answer, Refusal> {
         ..Attempt::default()
     };
     made.encoded_token = match entered.map_err(|error| share::refused(edge, caller, error))? {
-        RootToken::Progress(_) => return told(&holder, None),
+        RootToken::Progress(_) => return progress_response(&holder, None),
         RootToken::HiddenBy { token, password } => {
             made.otp_length = password.len();
             STANDARD_NO_PAD.encode(hidden(token.as_bytes(), password.as_bytes()))
@@ -203,7 +203,7 @@ async fn update(holder: ShareHolder, body: Body) -> Result<Answer, Refusal> {
         }
     };
     made.encoded_root_token.clone_from(&made.encoded_token);
-    Ok(envelope::answer_on_top(caller, &made))
+    Ok(envelope::answer_flattened(caller, &made))
 }
 
 /// XORs a text with a one-time password of the same length, which both encodes and decodes it.
@@ -213,12 +213,12 @@ fn hidden(text: &[u8], otp: &[u8]) -> Zeroizing<Vec<u8>> {
 
 async fn decode(holder: ShareHolder, body: Body) -> Result<Answer, Refusal> {
     #[derive(Serialize)]
-    struct Decoded<'a> {
+    struct DecodedToken<'a> {
         token: &'a str,
     }
     let fields = Fields::read(&body)?;
-    let said = |name| fields.string(name).map(Option::unwrap_or_default);
-    let (encoded, otp) = (said("encoded_token")?, said("otp")?);
+    let supplied = |name| fields.string(name).map(Option::unwrap_or_default);
+    let (encoded, otp) = (supplied("encoded_token")?, supplied("otp")?);
     if encoded.is_empty() || otp.is_empty() {
         return Err(invalid("provided 'encoded_token' or 'otp' is empty"));
     }
@@ -235,7 +235,7 @@ async fn decode(holder: ShareHolder, body: Body) -> Result<Answer, Refusal> {
     let token = hidden(&encoded, otp.as_bytes());
     let token = str::from_utf8(&token).ok().filter(|token| token.is_ascii());
     let token = token.ok_or_else(|| Refusal::field("otp", "another one hides the token"))?;
-    Ok(envelope::answer(&holder.caller, &Decoded { token }))
+    Ok(envelope::answer(&holder.caller, &DecodedToken { token }))
 }
 
 fn not_shared() -> Refusal {

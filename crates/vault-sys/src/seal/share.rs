@@ -26,7 +26,7 @@ pub(super) const SECRET_THRESHOLD: Field =
     field("secret_threshold", Kind::Integer, "How many of them are needed.");
 
 /// Parses the unseal key in a request.
-pub(super) fn said(fields: &Fields) -> Result<Share, Refusal> {
+pub(super) fn from_request(fields: &Fields) -> Result<Share, Refusal> {
     let key = fields.string(KEY.name)?.filter(|key| !key.trim().is_empty());
     let key = key.ok_or_else(|| invalid("'key' must be specified in request body as JSON"))?;
     read(&key)
@@ -56,16 +56,16 @@ pub(super) fn sharing(fields: &Fields) -> Result<Sharing, Refusal> {
 
 /// New unseal keys in a response. They are returned once and never stored.
 #[derive(Serialize)]
-pub(super) struct GivenOut {
+pub(super) struct UnsealKeys {
     /// In hexadecimal.
-    keys: Vec<Shown>,
-    keys_base64: Vec<Shown>,
+    keys: Vec<SecretText>,
+    keys_base64: Vec<SecretText>,
 }
 
-impl GivenOut {
+impl UnsealKeys {
     pub(super) fn of(shares: &[Given<Share>]) -> Self {
         let each = |write: fn(&Given<Share>) -> Zeroizing<String>| {
-            let shown = shares.iter().map(|share| Shown(write(share)));
+            let shown = shares.iter().map(|share| SecretText(write(share)));
             shown.collect()
         };
         Self {
@@ -107,9 +107,9 @@ pub(super) fn in_base64(bytes: &[u8]) -> Zeroizing<String> {
 
 /// A secret string in a response, which is wiped when dropped.
 #[derive(Default)]
-pub(super) struct Shown(pub(super) Zeroizing<String>);
+pub(super) struct SecretText(pub(super) Zeroizing<String>);
 
-impl Serialize for Shown {
+impl Serialize for SecretText {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.serialize_str(&self.0)
     }
@@ -158,7 +158,7 @@ mod tests {
     fn a_share_is_read_back_from_both_of_its_forms() {
         let bytes: Vec<u8> = (200..233).collect();
         let share = Share::read(&bytes).unwrap();
-        let given_out = GivenOut::of(&[Given::InClear(share)]);
+        let given_out = UnsealKeys::of(&[Given::InClear(share)]);
         let [digits, base64] = [&given_out.keys, &given_out.keys_base64].map(|keys| keys[0].0.as_str());
         for text in [digits, &digits.to_uppercase(), base64, &format!(" {base64}\n")] {
             let read = read(text).unwrap_or_else(|refusal| panic!("{refusal:?}"));

@@ -9,23 +9,23 @@ use conclave_service::operations::Caller;
 use conclave_vault::{
     call::PublicCall,
     errors::Refusal,
-    routes::{Callers, Terms},
+    routes::{Callers, RouteOptions},
 };
 use conclave_vault_policy::Operation;
 use hyper::http::request::Parts;
 use std::sync::Arc;
 
 /// The options for a route that starts and cancels an attempt. Anyone can read the progress.
-pub(super) const BEGUN: Terms = for_share_holders(&[Operation::Read, Operation::Help]);
+pub(super) const ATTEMPT_OPTIONS: RouteOptions = for_share_holders(&[Operation::Read, Operation::Help]);
 /// The options for a route that accepts unseal keys.
-pub(super) const TAKES_SHARES: Terms =
+pub(super) const UPDATE_OPTIONS: RouteOptions =
     for_share_holders(&[Operation::Read, Operation::Update, Operation::Help]);
 
-const fn for_share_holders(theirs: &'static [Operation]) -> Terms {
-    Terms {
+const fn for_share_holders(theirs: &'static [Operation]) -> RouteOptions {
+    RouteOptions {
         callers: Callers::ShareHolders(theirs),
         ignores_field_case: true,
-        ..Terms::UNRECORDED
+        ..RouteOptions::UNAUDITED
     }
 }
 

@@ -2,9 +2,9 @@
 //! and seals a node.
 
 use super::{
-    super::node_state::{Standing, Stranger, name_cluster},
+    super::node_state::{AnonymousCaller, NodeStatus, name_cluster},
     pgp::{self, PGP_KEYS},
-    share::{self, GivenOut, KEY, SECRET_SHARES, SECRET_THRESHOLD, Shown},
+    share::{self, KEY, SECRET_SHARES, SECRET_THRESHOLD, SecretText, UnsealKeys},
 };
 use axum::extract::State;
 use conclave_api::{Answer, Edge};
@@ -16,7 +16,7 @@ use conclave_vault::{
     call::Call,
     errors::{Refusal, invalid},
     fields::Fields,
-    routes::{At, Field, Kind, Terms, field},
+    routes::{At, Field, Kind, RouteOptions, field},
     version::VERSION,
 };
 use hyper::StatusCode;
@@ -30,7 +30,7 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
         "/sys/seal",
         At::new("Closes this node: it forgets its keys, and answers nothing until it is opened again.")
             .write(Action::Operate, seal)
-            .on(Terms::WANTS_SUDO)
+            .with_options(RouteOptions::REQUIRES_SUDO)
             .only_in_root(),
     )]
 }
@@ -60,21 +60,21 @@ const TOKEN_PGP_KEY: &str = "root_token_pgp_key";
 
 /// Reports whether the cluster is initialized.
 pub(crate) async fn init_status(State(edge): State<Arc<Edge>>) -> Answer {
-    let is_initialised = Standing::of(&edge).is_initialised;
+    let is_initialised = NodeStatus::of(&edge).is_initialised;
     Answer::json(StatusCode::OK, &json!({ "initialized": is_initialised }))
 }
 
 /// Creates a cluster's first keys, and returns the unseal keys and the first root token.
 pub(crate) async fn initialise(
     State(edge): State<Arc<Edge>>,
-    Stranger(caller): Stranger,
+    AnonymousCaller(caller): AnonymousCaller,
     body: Body,
 ) -> Result<Answer, Refusal> {
     #[derive(Serialize)]
-    struct Initialised {
+    struct InitResponse {
         #[serde(flatten)]
-        shares: GivenOut,
-        root_token: Shown,
+        shares: UnsealKeys,
+        root_token: SecretText,
     }
     let fields = Fields::read(&body)?;
     fields.check(&INIT_FIELDS)?;
@@ -103,9 +103,9 @@ pub(crate) async fn initialise(
         .initialise(&caller, &dealing, token_for.as_ref())
         .await;
     let made = made.map_err(|error| share::refused(&edge, &caller, error))?;
-    let answer = Initialised {
-        shares: GivenOut::of(&made.shares),
-        root_token: Shown(match made.root_token {
+    let answer = InitResponse {
+        shares: UnsealKeys::of(&made.shares),
+        root_token: SecretText(match made.root_token {
             Given::InClear(token) => token,
             Given::Encrypted(encrypted) => share::in_base64(&encrypted.message),
         }),
@@ -114,10 +114,10 @@ pub(crate) async fn initialise(
 }
 
 fn refuse_recovery(fields: &Fields) -> Result<(), Refusal> {
-    let mut said = Vec::new();
+    let mut supplied = Vec::new();
     for name in ["recovery_shares", "recovery_threshold"] {
         if fields.integer(name)?.unwrap_or(0) != 0 {
-            said.push(name);
+            supplied.push(name);
         }
     }
     if !fields
@@ -125,14 +125,14 @@ fn refuse_recovery(fields: &Fields) -> Result<(), Refusal> {
         .unwrap_or_default()
         .is_empty()
     {
-        said.push("recovery_pgp_keys");
+        supplied.push("recovery_pgp_keys");
     }
-    if said.is_empty() {
+    if supplied.is_empty() {
         return Ok(());
     }
-    let said = said.join(",");
+    let supplied = supplied.join(",");
     Err(invalid(format!(
-        "parameters {said} not applicable to seal type {SHAMIR}"
+        "parameters {supplied} not applicable to seal type {SHAMIR}"
     )))
 }
 
@@ -150,7 +150,7 @@ pub(crate) const UNSEAL_FIELDS: [Field; 3] = [
 /// Accepts an unseal key, or with `reset` discards those that came from the same address.
 pub(crate) async fn unseal(
     State(edge): State<Arc<Edge>>,
-    Stranger(caller): Stranger,
+    AnonymousCaller(caller): AnonymousCaller,
     body: Body,
 ) -> Result<Answer, Refusal> {
     let fields = Fields::read(&body)?;
@@ -165,26 +165,29 @@ pub(crate) async fn unseal(
         return Err(invalid("can't perform a seal migration, no migration seal found"));
     }
     if fields.flag("reset")?.unwrap_or(false) {
-        if !Standing::of(&edge).is_sealed {
+        if !NodeStatus::of(&edge).is_sealed {
             return Err(invalid("vault is unsealed"));
         }
         edge.operator.forget_shares(&caller);
-        return Ok(told(&edge));
+        return Ok(seal_status_response(&edge));
     }
-    let entered = edge.operator.enter_share(&caller, share::said(&fields)?).await;
+    let entered = edge
+        .operator
+        .enter_share(&caller, share::from_request(&fields)?)
+        .await;
     entered.map_err(|error| share::refused(&edge, &caller, error))?;
-    Ok(told(&edge))
+    Ok(seal_status_response(&edge))
 }
 
 /// Reports whether the node is sealed, and the progress of unsealing.
 pub(crate) async fn status(State(edge): State<Arc<Edge>>) -> Answer {
-    told(&edge)
+    seal_status_response(&edge)
 }
 
 const SHAMIR: &str = "shamir";
 
-fn told(edge: &Edge) -> Answer {
-    let standing = Standing::of(edge);
+fn seal_status_response(edge: &Edge) -> Answer {
+    let standing = NodeStatus::of(edge);
     let shared = &standing.shared;
     let (gathering, sharing) = match shared {
         Some(SharedSeal::Sealed(gathering)) => (Some(gathering), Some(gathering.sharing)),

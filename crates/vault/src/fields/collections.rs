@@ -134,7 +134,7 @@ impl Fields {
 #[cfg(test)]
 mod tests {
     use super::{
-        super::tests::{fields, said},
+        super::tests::{fields, invalid_field},
         *,
     };
 
@@ -157,7 +157,7 @@ mod tests {
             assert!(matches!(numbers(none), Err(Refusal::NoVersions)), "{none}");
         }
         for wrong in ["[\"a\"]", "{}", "[[1]]", "\"1,b\""] {
-            assert_eq!(said(numbers(wrong).unwrap_err()), "versions", "{wrong}");
+            assert_eq!(invalid_field(numbers(wrong).unwrap_err()), "versions", "{wrong}");
         }
         assert!(matches!(fields("").versions(), Err(Refusal::NoVersions)));
     }
@@ -185,8 +185,14 @@ mod tests {
             Some(Some(BTreeMap::new()))
         );
         assert_eq!(fields("{}").pairs("m").unwrap(), None);
-        assert_eq!(said(fields(r#"{"m":{"a":{}}}"#).pairs("m").unwrap_err()), "m");
-        assert_eq!(said(fields(r#"{"m":["a"]}"#).pairs("m").unwrap_err()), "m");
+        assert_eq!(
+            invalid_field(fields(r#"{"m":{"a":{}}}"#).pairs("m").unwrap_err()),
+            "m"
+        );
+        assert_eq!(
+            invalid_field(fields(r#"{"m":["a"]}"#).pairs("m").unwrap_err()),
+            "m"
+        );
     }
 
     #[test]
@@ -199,7 +205,7 @@ mod tests {
         assert!(strings("f").is_some_and(|texts| texts.is_empty()));
         assert!(strings("g").is_none() && strings("z").is_none());
         for wrong in ["d", "e"] {
-            assert_eq!(said(fields.strings(wrong).unwrap_err()), wrong);
+            assert_eq!(invalid_field(fields.strings(wrong).unwrap_err()), wrong);
         }
     }
 }

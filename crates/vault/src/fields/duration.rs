@@ -12,9 +12,9 @@ impl Fields {
             None | Some("null") => return Ok(None),
             Some(text) => text,
         };
-        let said = object::text_of(text);
-        let said = said.as_ref().map_or(text, |said| said.as_str());
-        times::duration(said).map(Some).ok_or_else(|| {
+        let supplied = object::text_of(text);
+        let supplied = supplied.as_ref().map_or(text, |supplied| supplied.as_str());
+        times::duration(supplied).map(Some).ok_or_else(|| {
             Refusal::field(
                 name,
                 "it must be a duration like 90s, 12h or 30d, or a number of seconds",
@@ -39,7 +39,7 @@ impl Fields {
 #[cfg(test)]
 mod tests {
     use super::{
-        super::tests::{fields, said},
+        super::tests::{fields, invalid_field},
         *,
     };
 
@@ -55,7 +55,7 @@ mod tests {
             );
         }
         for text in ["1e999", "1.5", "[]", "true", "\"soon\""] {
-            assert_eq!(said(read(text).unwrap_err()), "d", "{text}");
+            assert_eq!(invalid_field(read(text).unwrap_err()), "d", "{text}");
         }
     }
 
@@ -72,7 +72,7 @@ mod tests {
             assert_eq!(read(text).unwrap(), Duration::from_secs(seconds), "{text}");
         }
         for text in ["-1", "\"-1h\"", "\"9999999h\"", "\"long\"", "{}", "99999999999"] {
-            assert_eq!(said(read(text).unwrap_err()), "ttl", "{text}");
+            assert_eq!(invalid_field(read(text).unwrap_err()), "ttl", "{text}");
         }
     }
 }

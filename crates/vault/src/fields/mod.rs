@@ -166,9 +166,9 @@ impl Fields {
     }
 
     /// Whether a field is present and not `null`, `false` or an empty string.
-    pub fn says_something(&self, name: &str) -> bool {
-        let said = self.text(name).unwrap_or("null");
-        !matches!(said.trim_matches('"'), "null" | "false" | "")
+    pub fn is_truthy(&self, name: &str) -> bool {
+        let supplied = self.text(name).unwrap_or("null");
+        !matches!(supplied.trim_matches('"'), "null" | "false" | "")
     }
 
     /// Returns a warning that names the fields that are not in `known`, if there are any.
@@ -205,7 +205,7 @@ pub(super) mod tests {
         Fields::read(body.as_bytes()).unwrap_or_else(|refusal| panic!("{refusal:?}"))
     }
 
-    pub(crate) fn said(refusal: Refusal) -> &'static str {
+    pub(crate) fn invalid_field(refusal: Refusal) -> &'static str {
         match refusal {
             Refusal::Field { name, .. } => name,
             other => panic!("{other:?}"),
@@ -265,7 +265,7 @@ pub(super) mod tests {
         }
         for text in ["\"three\"", "1.5", "[1]", "{}", "1e3", "99999999999999999999"] {
             let read = fields(&format!("{{\"cas\":{text}}}")).integer("cas");
-            assert_eq!(said(read.unwrap_err()), "cas", "{text}");
+            assert_eq!(invalid_field(read.unwrap_err()), "cas", "{text}");
         }
     }
 
@@ -313,6 +313,6 @@ pub(super) mod tests {
         assert_eq!(fields.string("a").unwrap().unwrap().as_str(), "x");
         assert_eq!(fields.string("b").unwrap().unwrap().as_str(), "5");
         assert!(fields.string("g").unwrap().is_none() && fields.string("z").unwrap().is_none());
-        assert_eq!(said(fields.string("d").map(drop).unwrap_err()), "d");
+        assert_eq!(invalid_field(fields.string("d").map(drop).unwrap_err()), "d");
     }
 }

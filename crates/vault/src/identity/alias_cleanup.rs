@@ -1,6 +1,6 @@
 //! Removes the entity aliases of an auth mount that was destroyed.
 
-use super::entity::{By, Entity, FOLDER, drafted, replace};
+use super::entity::{Entity, EntityKey, FOLDER, drafted, replace};
 use conclave_catalog::registry::Draft;
 use conclave_service::{
     mounts::Forget,
@@ -11,17 +11,19 @@ use std::{sync::Arc, time::Duration};
 use tokio::time::Instant;
 
 /// The number of entities that one command changes.
-const AT_ONCE: usize = 64;
+const BATCH_SIZE: usize = 64;
 /// The timeout for one page. Finding it may scan all entities.
-const PATIENCE: Duration = Duration::from_secs(600);
+const PAGE_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// The clean-up that removes a destroyed auth mount's entity aliases, for `Mounts::forget_also`.
 pub fn alias_clean_up(operations: Arc<Operations>) -> Box<Forget> {
-    Box::new(move |caller, home, accessor| Box::pin(forget_mount(operations.clone(), caller, home, accessor)))
+    Box::new(move |caller, home, accessor| {
+        Box::pin(remove_aliases(operations.clone(), caller, home, accessor))
+    })
 }
 
 /// Removes a mount's aliases. The entities remain, because they may have aliases at other mounts.
-async fn forget_mount(
+async fn remove_aliases(
     operations: Arc<Operations>,
     caller: Caller,
     home: NamespacePath,
@@ -29,14 +31,21 @@ async fn forget_mount(
 ) -> Result<(), OperationError> {
     let mut after: Option<String> = None;
     loop {
-        let (deadline, by) = (Instant::now() + PATIENCE, accessor.clone());
+        let (deadline, by) = (Instant::now() + PAGE_TIMEOUT, accessor.clone());
         let called_by_it = move |path: &str, entity: Arc<Entity>| {
             let is_called = entity.alias(&by).is_some();
             is_called.then(|| (path.to_owned(), entity.id.clone()))
         };
         let page = operations
             .registry()
-            .page::<Entity, _>(&home, FOLDER, after.as_deref(), AT_ONCE, called_by_it, deadline)
+            .page::<Entity, _>(
+                &home,
+                FOLDER,
+                after.as_deref(),
+                BATCH_SIZE,
+                called_by_it,
+                deadline,
+            )
             .await?;
         let Some((last, _)) = page.picked.last() else {
             return Ok(());
@@ -44,7 +53,7 @@ async fn forget_mount(
         after = Some(last.clone());
         let forget = |draft: &mut Draft<'_>| {
             for (_, id) in &page.picked {
-                let Some(entity) = drafted(draft, &home, By::Id(id))? else {
+                let Some(entity) = drafted(draft, &home, EntityKey::Id(id))? else {
                     continue;
                 };
                 let mut left = Entity::clone(&entity);

@@ -14,10 +14,10 @@ use super::{
         policies::present_ms,
         routes::{At, Field, Kind, field},
     },
-    common::Listed,
-    entity::{Alias, By, Entity, drafted, note_absent, replace},
+    common::ListItem,
+    entity::{Alias, Entity, EntityKey, audit_absent, drafted, replace},
     validation,
-    views::Places,
+    views::MountPaths,
 };
 use conclave_api::Answer;
 use conclave_catalog::registry::Draft;
@@ -74,13 +74,14 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
 }
 
 async fn read(call: Call, id: Rest) -> Result<Answer, Refusal> {
-    call.look(&By::AliasId(id.as_str()).told()).await?;
+    call.audit_lookup(&EntityKey::AliasId(id.as_str()).audit_description())
+        .await?;
     let entity = call
-        .entity(By::AliasId(id.as_str()))
+        .entity(EntityKey::AliasId(id.as_str()))
         .await?
         .ok_or(Refusal::Nothing)?;
     let alias = entity.aliases.iter().find(|alias| alias.id == id.as_str());
-    let mut shown = Places::find(&call)
+    let mut shown = MountPaths::find(&call)
         .await?
         .alias(&entity, alias.ok_or(Refusal::Nothing)?);
     shown["namespace_id"] = super::views::id_of(&call.address.namespace).into();
@@ -88,9 +89,9 @@ async fn read(call: Call, id: Rest) -> Result<Answer, Refusal> {
 }
 
 async fn list(call: Call) -> Result<Answer, Refusal> {
-    let places = Places::find(&call).await?;
+    let places = MountPaths::find(&call).await?;
     let pick = move |entity: Arc<Entity>| {
-        let listed = |alias: &Alias| -> Listed {
+        let listed = |alias: &Alias| -> ListItem {
             let mut about = places.alias_in_list(&alias.id, &alias.mount_accessor, &alias.name);
             about["canonical_id"] = entity.id.as_str().into();
             about["metadata"] = json!(alias.metadata);
@@ -98,10 +99,10 @@ async fn list(call: Call) -> Result<Answer, Refusal> {
             about["local"] = false.into();
             (alias.id.clone(), alias.id.clone(), about)
         };
-        let listed: Vec<Listed> = entity.aliases.iter().map(listed).collect();
+        let listed: Vec<ListItem> = entity.aliases.iter().map(listed).collect();
         (!listed.is_empty()).then_some(listed)
     };
-    let after = async |id: String| call.entity(By::AliasId(&id)).await;
+    let after = async |id: String| call.entity(EntityKey::AliasId(&id)).await;
     call.list_entities("all aliases of vault entities", after, pick)
         .await
 }
@@ -117,7 +118,7 @@ async fn write_by_id(call: Call, id: Rest, body: Body) -> Result<Answer, Refusal
 }
 
 /// A request to create or update an alias.
-struct Wanted {
+struct AliasRequest {
     id: Option<String>,
     entity: Option<String>,
     mount_accessor: Option<String>,
@@ -127,7 +128,7 @@ struct Wanted {
 
 async fn store(call: &Call, id: Option<String>, fields: &Fields) -> Result<Answer, Refusal> {
     let entity = validation::text(fields, "canonical_id")?;
-    let wanted = Wanted {
+    let wanted = AliasRequest {
         id,
         entity: entity.or(validation::text(fields, "entity_id")?),
         mount_accessor: validation::text(fields, "mount_accessor")?,
@@ -141,7 +142,7 @@ async fn store(call: &Call, id: Option<String>, fields: &Fields) -> Result<Answe
         call.check_accessor(accessor).await?;
     }
     let now_ms = present_ms(&call.edge);
-    let change = |draft: &mut Draft<'_>| wanted.carry_out(draft, call, now_ms);
+    let change = |draft: &mut Draft<'_>| wanted.apply(draft, call, now_ms);
     let warnings = fields.warnings(&FIELDS);
     let Some((alias, entity)) = call.change("an alias of a vault entity", change).await? else {
         return Ok(envelope::done(&call.caller, &warnings));
@@ -150,9 +151,9 @@ async fn store(call: &Call, id: Option<String>, fields: &Fields) -> Result<Answe
     Ok(envelope::answer_with_warnings(&call.caller, &shown, &warnings))
 }
 
-impl Wanted {
+impl AliasRequest {
     /// Applies the request. Returns the IDs of the alias and its entity, or `None` if nothing changed.
-    fn carry_out(
+    fn apply(
         &self,
         draft: &mut Draft<'_>,
         call: &Call,
@@ -186,7 +187,7 @@ impl Wanted {
         let mut entity = match moves_to {
             None => holder.map_or_else(|| Entity::new(now_ms), |holder| Entity::clone(&holder)),
             Some(id) => {
-                let next = drafted(draft, call.home(), By::Id(id))?;
+                let next = drafted(draft, call.home(), EntityKey::Id(id))?;
                 let next = next.ok_or_else(|| invalid("invalid canonical ID"))?;
                 if let Some(holder) = holder {
                     // Remove the alias from the old entity first, or the new one would collide with its index
@@ -220,15 +221,15 @@ impl Wanted {
         call: &Call,
     ) -> Result<Option<(Arc<Entity>, Alias)>, OperationError> {
         let by = match (&self.id, &self.mount_accessor, &self.name) {
-            (Some(id), ..) => By::AliasId(id),
-            (None, Some(mount_accessor), Some(name)) => By::Alias { mount_accessor, name },
+            (Some(id), ..) => EntityKey::AliasId(id),
+            (None, Some(mount_accessor), Some(name)) => EntityKey::Alias { mount_accessor, name },
             _ => return Ok(None),
         };
         let Some(entity) = drafted(draft, call.home(), by)? else {
             return Ok(None);
         };
         let alias = entity.aliases.iter().find(|alias| match by {
-            By::AliasId(id) => alias.id == id,
+            EntityKey::AliasId(id) => alias.id == id,
             _ => Some(&alias.mount_accessor) == self.mount_accessor.as_ref(),
         });
         Ok(alias.cloned().map(|alias| (entity, alias)))
@@ -236,10 +237,10 @@ impl Wanted {
 }
 
 async fn delete(call: Call, id: Rest) -> Result<Answer, Refusal> {
-    let by = By::AliasId(id.as_str());
+    let by = EntityKey::AliasId(id.as_str());
     let change = |draft: &mut Draft<'_>| {
         let Some(entity) = drafted(draft, call.home(), by)? else {
-            return note_absent(draft, call.home(), by);
+            return audit_absent(draft, call.home(), by);
         };
         let mut left = Entity::clone(&entity);
         left.aliases.retain(|alias| alias.id != id.as_str());

@@ -2,7 +2,7 @@
 
 use super::{
     super::{call::Call, envelope, errors::Refusal, query},
-    entity::{By, Entity, page},
+    entity::{Entity, EntityKey, page},
     group::Groups,
 };
 use conclave_api::Answer;
@@ -11,7 +11,7 @@ use serde_json::{Map, Value, json};
 use std::sync::Arc;
 
 /// An item of a list: its key, its ID in `key_info`, and its value there.
-pub(super) type Listed = (String, String, Value);
+pub(super) type ListItem = (String, String, Value);
 
 /// The maximum number of items in one list response.
 const LISTED_MAX: usize = 100_000;
@@ -44,18 +44,18 @@ impl Call {
         &self,
         what: &str,
         after: impl AsyncFnOnce(String) -> Result<Option<Arc<Entity>>, OperationError>,
-        pick: impl Fn(Arc<Entity>) -> Option<Vec<Listed>> + Send + Sync + 'static,
+        pick: impl Fn(Arc<Entity>) -> Option<Vec<ListItem>> + Send + Sync + 'static,
     ) -> Result<Answer, Refusal> {
         let query = self.query();
         let wanted = query::number_in(query, "limit")?.unwrap_or(0);
         let wanted = usize::try_from(wanted).ok().filter(|&wanted| wanted > 0);
         let limit = wanted.unwrap_or(LISTED_MAX).min(LISTED_MAX);
-        self.look(what).await?;
+        self.audit_lookup(what).await?;
         let after = match query::parameter(query, "after").filter(|after| !after.is_empty()) {
             None => None,
-            Some(said) => {
+            Some(supplied) => {
                 let nobody = || Refusal::field("after", "there is none of this name");
-                Some(after(said).await?.ok_or_else(nobody)?)
+                Some(after(supplied).await?.ok_or_else(nobody)?)
             }
         };
         let after = after.as_ref().map(|entity| entity.id.as_str());
@@ -65,7 +65,7 @@ impl Call {
                 format!("there are more than {LISTED_MAX}: ask for so many, and after which one (`after`)");
             return Err(Refusal::field("limit", reason));
         }
-        let mut listed: Vec<Listed> = page.picked.into_iter().flatten().collect();
+        let mut listed: Vec<ListItem> = page.picked.into_iter().flatten().collect();
         if wanted.is_none() {
             listed.sort_unstable_by(|one, other| one.0.cmp(&other.0));
         }
@@ -73,14 +73,14 @@ impl Call {
     }
 
     /// Finds an entity in the request's namespace.
-    pub(super) async fn entity(&self, by: By<'_>) -> Result<Option<Arc<Entity>>, OperationError> {
+    pub(super) async fn entity(&self, by: EntityKey<'_>) -> Result<Option<Arc<Entity>>, OperationError> {
         super::entity::find(&self.edge, self.home(), by, self.deadline()).await
     }
 
     /// Builds a list response, without the keys that the caller's policies hide.
-    pub(super) fn answer_list(&self, listed: Vec<Listed>) -> Result<Answer, Refusal> {
+    pub(super) fn answer_list(&self, listed: Vec<ListItem>) -> Result<Answer, Refusal> {
         let mut keys: Vec<String> = listed.iter().map(|(key, ..)| key.clone()).collect();
-        self.bearer.retain_shown(&mut keys);
+        self.bearer.retain_visible(&mut keys);
         if keys.is_empty() {
             return Err(Refusal::Nothing);
         }

@@ -11,15 +11,15 @@ use super::{
             codec::{Flag, Metadata},
             setting,
         },
-        logins::within_change,
+        logins::into_operation_error,
         paths::Rest,
         policies::present_ms,
         routes::{At, Field, Kind, field},
     },
-    entity::{self, By, Entity, drafted},
+    entity::{self, Entity, EntityKey, drafted},
     group::{self, Groups},
     validation,
-    views::Places,
+    views::MountPaths,
 };
 use conclave_api::Answer;
 use conclave_catalog::registry::Draft;
@@ -103,18 +103,18 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
 }
 
 async fn read(call: Call, id: Rest) -> Result<Answer, Refusal> {
-    show(&call, By::Id(id.as_str())).await
+    show(&call, EntityKey::Id(id.as_str())).await
 }
 
 async fn read_by_name(call: Call, name: Rest) -> Result<Answer, Refusal> {
-    show(&call, By::Name(name.as_str())).await
+    show(&call, EntityKey::Name(name.as_str())).await
 }
 
 /// Audits the lookup and responds with the entity.
-pub(super) async fn show(call: &Call, by: By<'_>) -> Result<Answer, Refusal> {
-    call.look(&by.told()).await?;
+pub(super) async fn show(call: &Call, by: EntityKey<'_>) -> Result<Answer, Refusal> {
+    call.audit_lookup(&by.audit_description()).await?;
     let entity = call.entity(by).await?.ok_or(Refusal::Nothing)?;
-    let (places, groups) = (Places::find(call).await?, call.groups().await?);
+    let (places, groups) = (MountPaths::find(call).await?, call.groups().await?);
     let shown = places.entity(&call.address.namespace, &entity, &groups);
     Ok(envelope::answer(&call.caller, &shown))
 }
@@ -122,7 +122,7 @@ pub(super) async fn show(call: &Call, by: By<'_>) -> Result<Answer, Refusal> {
 async fn list_ids(call: Call) -> Result<Answer, Refusal> {
     list(
         &call,
-        async |id| call.entity(By::Id(&id)).await,
+        async |id| call.entity(EntityKey::Id(&id)).await,
         |entity| entity.id.clone(),
     )
     .await
@@ -131,7 +131,7 @@ async fn list_ids(call: Call) -> Result<Answer, Refusal> {
 async fn list_names(call: Call) -> Result<Answer, Refusal> {
     list(
         &call,
-        async |name| call.entity(By::Name(&name)).await,
+        async |name| call.entity(EntityKey::Name(&name)).await,
         |entity| entity.name.clone(),
     )
     .await
@@ -142,7 +142,7 @@ async fn list(
     after: impl AsyncFnOnce(String) -> Result<Option<Arc<Entity>>, OperationError>,
     key: fn(&Entity) -> String,
 ) -> Result<Answer, Refusal> {
-    let places = Places::find(call).await?;
+    let places = MountPaths::find(call).await?;
     let pick = move |entity: Arc<Entity>| {
         let aliases = entity.aliases.iter();
         let aliases =
@@ -227,13 +227,13 @@ async fn store(
     let change = |draft: &mut Draft<'_>| {
         let mut before = None;
         if let Some(id) = &id {
-            before = drafted(draft, call.home(), By::Id(id))?;
+            before = drafted(draft, call.home(), EntityKey::Id(id))?;
             if before.is_none() {
                 return Err(OperationError::Invalid("entity not found from id".to_owned()));
             }
         }
         if let Some(name) = &name {
-            let of_name = drafted(draft, call.home(), By::Name(name))?;
+            let of_name = drafted(draft, call.home(), EntityKey::Name(name))?;
             match (&before, &of_name) {
                 (None, _) => before = of_name,
                 (Some(meant), Some(other)) if meant.id != other.id => {
@@ -251,7 +251,9 @@ async fn store(
         let now_ms = present_ms(&call.edge);
         let mut entity = before.as_deref().cloned().unwrap_or_else(|| Entity::new(now_ms));
         entity.name = name.clone().unwrap_or(entity.name);
-        SETTINGS.update(&mut entity, fields).map_err(within_change)?;
+        SETTINGS
+            .update(&mut entity, fields)
+            .map_err(into_operation_error)?;
         entity.changed_ms = now_ms;
         entity::replace(draft, call.home(), before.as_deref(), Some(&entity))?;
         Ok(before.is_none().then_some(entity))
@@ -261,15 +263,15 @@ async fn store(
 }
 
 async fn delete(call: Call, id: Rest) -> Result<Answer, Refusal> {
-    take_away(&call, &[By::Id(id.as_str())]).await
+    delete_matching(&call, &[EntityKey::Id(id.as_str())]).await
 }
 
 async fn delete_by_name(call: Call, name: Rest) -> Result<Answer, Refusal> {
-    take_away(&call, &[By::Name(name.as_str())]).await
+    delete_matching(&call, &[EntityKey::Name(name.as_str())]).await
 }
 
 /// The number of entities deleted in one command. Each has several records, including two per alias.
-const TOGETHER: usize = 16;
+const DELETE_BATCH: usize = 16;
 /// The maximum number of entities in a batch delete.
 const NAMED_MAX: usize = 16_384;
 
@@ -288,14 +290,14 @@ async fn delete_several(call: Call, body: Body) -> Result<Answer, Refusal> {
             format!("there are more than {NAMED_MAX}"),
         ));
     }
-    for ids in ids.chunks(TOGETHER) {
-        let ids: Vec<By<'_>> = ids.iter().map(|id| By::Id(id)).collect();
-        take_away(&call, &ids).await?;
+    for ids in ids.chunks(DELETE_BATCH) {
+        let ids: Vec<EntityKey<'_>> = ids.iter().map(|id| EntityKey::Id(id)).collect();
+        delete_matching(&call, &ids).await?;
     }
     Ok(envelope::done(&call.caller, &[]))
 }
 
-async fn take_away(call: &Call, those: &[By<'_>]) -> Result<Answer, Refusal> {
+async fn delete_matching(call: &Call, those: &[EntityKey<'_>]) -> Result<Answer, Refusal> {
     let change = |draft: &mut Draft<'_>| {
         let mut gone = BTreeMap::new();
         for by in those {
@@ -304,7 +306,7 @@ async fn take_away(call: &Call, those: &[By<'_>]) -> Result<Answer, Refusal> {
                     entity::replace(draft, call.home(), Some(&entity), None)?;
                     gone.insert(entity.id.clone(), None);
                 }
-                None => entity::note_absent(draft, call.home(), *by)?,
+                None => entity::audit_absent(draft, call.home(), *by)?,
             }
         }
         replace_members(draft, call, &gone)

@@ -75,7 +75,7 @@ impl Record for Entity {
 
 /// A key by which an entity is looked up.
 #[derive(Clone, Copy)]
-pub(super) enum By<'a> {
+pub(super) enum EntityKey<'a> {
     Id(&'a str),
     /// The ID of an entity that was merged into it.
     FormerId(&'a str),
@@ -87,7 +87,7 @@ pub(super) enum By<'a> {
     },
 }
 
-impl By<'_> {
+impl EntityKey<'_> {
     /// The name of the entity's record, or of the index record that points to it.
     fn path(self) -> String {
         match self {
@@ -102,11 +102,11 @@ impl By<'_> {
     }
 
     /// Describes a lookup by this key for the audit log.
-    pub(super) fn told(self) -> String {
+    pub(super) fn audit_description(self) -> String {
         let path = self.path();
         match self {
             Self::Id(_) => format!("{} {path}", Entity::KIND),
-            _ => format!("{} {}", Found::KIND, Found::audit_name(&path)),
+            _ => format!("{} {}", EntityIndex::KIND, EntityIndex::audit_name(&path)),
         }
     }
 }
@@ -132,11 +132,11 @@ pub(super) fn folded(name: &str) -> String {
 
 /// An index record that points to an entity's ID.
 #[derive(PartialEq, Serialize, Deserialize)]
-struct Found {
+struct EntityIndex {
     entity: String,
 }
 
-impl Record for Found {
+impl Record for EntityIndex {
     const KIND: &'static str = "vault entity found by";
     const ARE_MANY: bool = true;
 
@@ -170,21 +170,21 @@ pub(super) async fn look(
     deadline: Instant,
 ) -> Result<Seen<Entity>, OperationError> {
     let registry = edge.operations.registry();
-    Ok(registry.look(home, &By::Id(id).path(), deadline).await?)
+    Ok(registry.look(home, &EntityKey::Id(id).path(), deadline).await?)
 }
 
 /// Finds an entity in this node's applied state.
 pub(super) async fn find(
     edge: &Edge,
     home: &NamespacePath,
-    by: By<'_>,
+    by: EntityKey<'_>,
     deadline: Instant,
 ) -> Result<Option<Arc<Entity>>, OperationError> {
-    if let By::Id(id) = by {
+    if let EntityKey::Id(id) = by {
         return Ok(look(edge, home, id, deadline).await?.record);
     }
     let registry = edge.operations.registry();
-    let found = registry.look::<Found>(home, &by.path(), deadline).await?;
+    let found = registry.look::<EntityIndex>(home, &by.path(), deadline).await?;
     match found.record {
         Some(found) => Ok(look(edge, home, &found.entity, deadline).await?.record),
         None => Ok(None),
@@ -195,13 +195,13 @@ pub(super) async fn find(
 pub(super) fn drafted(
     draft: &mut Draft<'_>,
     home: &NamespacePath,
-    by: By<'_>,
+    by: EntityKey<'_>,
 ) -> Result<Option<Arc<Entity>>, OperationError> {
-    if let By::Id(_) = by {
+    if let EntityKey::Id(_) = by {
         return Ok(draft.get(home, &by.path())?);
     }
-    match draft.get::<Found>(home, &by.path())? {
-        Some(found) => Ok(draft.get(home, &By::Id(&found.entity).path())?),
+    match draft.get::<EntityIndex>(home, &by.path())? {
+        Some(found) => Ok(draft.get(home, &EntityKey::Id(&found.entity).path())?),
         None => Ok(None),
     }
 }
@@ -213,54 +213,54 @@ pub(super) fn replace(
     before: Option<&Entity>,
     after: Option<&Entity>,
 ) -> Result<(), OperationError> {
-    let (old, new) = (ways_to(before), ways_to(after));
-    for way in old.difference(&new) {
-        draft.delete::<Found>(home, way)?;
+    let (old, new) = (index_keys(before), index_keys(after));
+    for key in old.difference(&new) {
+        draft.delete::<EntityIndex>(home, key)?;
     }
     if let Some(after) = after {
-        for way in new.difference(&old) {
-            if draft.get::<Found>(home, way)?.is_some() {
+        for key in new.difference(&old) {
+            if draft.get::<EntityIndex>(home, key)?.is_some() {
                 let reason = "another entity has the same name or alias".to_owned();
                 return Err(OperationError::Invalid(reason));
             }
             let entity = after.id.clone();
-            draft.put(home, way, &Found { entity })?;
+            draft.put(home, key, &EntityIndex { entity })?;
         }
-        draft.put(home, &By::Id(&after.id).path(), after)?;
+        draft.put(home, &EntityKey::Id(&after.id).path(), after)?;
     } else if let Some(before) = before {
-        draft.delete::<Entity>(home, &By::Id(&before.id).path())?;
+        draft.delete::<Entity>(home, &EntityKey::Id(&before.id).path())?;
     }
     Ok(())
 }
 
 /// Deletes an entity that does not exist, so that the attempt is audited.
-pub(super) fn note_absent(
+pub(super) fn audit_absent(
     draft: &mut Draft<'_>,
     home: &NamespacePath,
-    by: By<'_>,
+    by: EntityKey<'_>,
 ) -> Result<(), OperationError> {
     match by {
-        By::Id(_) => draft.delete::<Entity>(home, &by.path())?,
-        _ => draft.delete::<Found>(home, &by.path())?,
+        EntityKey::Id(_) => draft.delete::<Entity>(home, &by.path())?,
+        _ => draft.delete::<EntityIndex>(home, &by.path())?,
     }
     Ok(())
 }
 
 /// The names of an entity's index records.
-fn ways_to(entity: Option<&Entity>) -> BTreeSet<String> {
+fn index_keys(entity: Option<&Entity>) -> BTreeSet<String> {
     let Some(entity) = entity else {
         return BTreeSet::new();
     };
-    let merged = entity.merged.iter().map(|id| By::FormerId(id));
+    let merged = entity.merged.iter().map(|id| EntityKey::FormerId(id));
     let aliases = entity.aliases.iter().flat_map(|alias| {
-        let by_name = By::Alias {
+        let by_name = EntityKey::Alias {
             mount_accessor: &alias.mount_accessor,
             name: &alias.name,
         };
-        [By::AliasId(&alias.id), by_name]
+        [EntityKey::AliasId(&alias.id), by_name]
     });
-    let ways = merged.chain(aliases).chain([By::Name(&entity.name)]);
-    ways.map(By::path).collect()
+    let ways = merged.chain(aliases).chain([EntityKey::Name(&entity.name)]);
+    ways.map(EntityKey::path).collect()
 }
 
 /// Counts a namespace's entities in this node's applied state.
@@ -279,7 +279,7 @@ pub(super) async fn page<T: Send + 'static>(
     pick: impl Fn(Arc<Entity>) -> Option<T> + Send + Sync + 'static,
     deadline: Instant,
 ) -> Result<Page<T>, OperationError> {
-    let after = after.map(|id| By::Id(id).path());
+    let after = after.map(|id| EntityKey::Id(id).path());
     let registry = edge.operations.registry();
     let pick = move |_: &str, entity| pick(entity);
     let page = registry.page::<Entity, _>(home, FOLDER, after.as_deref(), limit, pick, deadline);

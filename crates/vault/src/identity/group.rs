@@ -61,14 +61,14 @@ impl Record for Group {
 
 /// A counter that is written with every group, so that one precondition can cover all groups.
 #[derive(Default, Serialize, Deserialize)]
-pub(super) struct Changes(u64);
+pub(super) struct GroupChangeCount(u64);
 
-impl Changes {
+impl GroupChangeCount {
     /// The name of the only record of this kind.
     pub(super) const NAME: &'static str = "all";
 }
 
-impl Record for Changes {
+impl Record for GroupChangeCount {
     const KIND: &'static str = "changes of vault groups";
 
     fn write(&self) -> Zeroizing<Vec<u8>> {
@@ -138,12 +138,12 @@ impl Groups {
     /// any number of parents.
     pub(super) fn with(&self, entity: &Entity) -> [Vec<&Arc<Group>>; 2] {
         let named = self.above(&entity.id);
-        let told = entity.aliases.iter().flat_map(|alias| {
+        let reported = entity.aliases.iter().flat_map(|alias| {
             let groups = alias.groups.iter();
             groups.filter_map(|name| self.by_alias(&alias.mount_accessor, name))
         });
         let direct: BTreeMap<&str, &Arc<Group>> = named
-            .chain(told)
+            .chain(reported)
             .map(|group| (group.id.as_str(), group))
             .collect();
         let inherited = self.all_above(direct.keys().copied());
@@ -155,7 +155,7 @@ impl Groups {
     }
 
     /// Whether these member groups would create a cycle.
-    pub(super) fn would_hold_itself(&self, id: &str, members: &BTreeSet<String>) -> bool {
+    pub(super) fn would_form_cycle(&self, id: &str, members: &BTreeSet<String>) -> bool {
         members.contains(id) || self.all_above([id]).keys().any(|above| members.contains(*above))
     }
 
@@ -203,9 +203,9 @@ pub(super) fn replace(
         Some(group) => draft.put(home, id, group)?,
         None => draft.delete::<Group>(home, id)?,
     }
-    let changes = draft.get::<Changes>(home, Changes::NAME)?;
+    let changes = draft.get::<GroupChangeCount>(home, GroupChangeCount::NAME)?;
     let changes = changes.map_or(0, |changes| changes.0);
-    draft.put(home, Changes::NAME, &Changes(changes + 1))?;
+    draft.put(home, GroupChangeCount::NAME, &GroupChangeCount(changes + 1))?;
     Ok(())
 }
 
@@ -287,7 +287,7 @@ mod tests {
             ("new", "a", false),
         ] {
             assert_eq!(
-                groups.would_hold_itself(id, &[member.to_owned()].into()),
+                groups.would_form_cycle(id, &[member.to_owned()].into()),
                 would,
                 "{id} {member}"
             );

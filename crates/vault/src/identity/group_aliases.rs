@@ -12,10 +12,10 @@ use super::{
         policies::present_ms,
         routes::{At, Field, Kind, field},
     },
-    common::Listed,
+    common::ListItem,
     group::{Group, GroupAlias, Groups, replace},
     validation,
-    views::{Places, id_of},
+    views::{MountPaths, id_of},
 };
 use conclave_api::Answer;
 use conclave_catalog::registry::Draft;
@@ -58,9 +58,9 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
 }
 
 async fn read(call: Call, id: Rest) -> Result<Answer, Refusal> {
-    call.look(&format!("vault group with the alias {}", id.as_str()))
+    call.audit_lookup(&format!("vault group with the alias {}", id.as_str()))
         .await?;
-    let (places, groups) = (Places::find(&call).await?, call.groups().await?);
+    let (places, groups) = (MountPaths::find(&call).await?, call.groups().await?);
     let group = groups.by_alias_id(id.as_str()).ok_or(Refusal::Nothing)?;
     let mut shown = places.group_alias(group, group.alias.as_ref().ok_or(Refusal::Nothing)?);
     shown["namespace_id"] = id_of(&call.address.namespace).into();
@@ -68,15 +68,15 @@ async fn read(call: Call, id: Rest) -> Result<Answer, Refusal> {
 }
 
 async fn list(call: Call) -> Result<Answer, Refusal> {
-    call.look("all aliases of vault groups").await?;
-    let (places, groups) = (Places::find(&call).await?, call.groups().await?);
-    let listed = groups.all().filter_map(|group| -> Option<Listed> {
+    call.audit_lookup("all aliases of vault groups").await?;
+    let (places, groups) = (MountPaths::find(&call).await?, call.groups().await?);
+    let listed = groups.all().filter_map(|group| -> Option<ListItem> {
         let alias = group.alias.as_ref()?;
         let mut about = places.alias_in_list(&alias.id, &alias.mount_accessor, &alias.name);
         about["canonical_id"] = group.id.as_str().into();
         Some((alias.id.clone(), alias.id.clone(), about))
     });
-    let mut listed: Vec<Listed> = listed.collect();
+    let mut listed: Vec<ListItem> = listed.collect();
     listed.sort_unstable_by(|one, other| one.0.cmp(&other.0));
     call.answer_list(listed)
 }

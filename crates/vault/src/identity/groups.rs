@@ -7,16 +7,16 @@ use super::{
         envelope,
         errors::{Refusal, invalid},
         fields::{Fields, Setting, Table, codec::Metadata, setting},
-        logins::within_change,
+        logins::into_operation_error,
         paths::Rest,
         policies::present_ms,
         routes::{At, Field, Kind, field},
     },
-    common::Listed,
-    entity::{By, page},
+    common::ListItem,
+    entity::{EntityKey, page},
     group::{Group, Groups, replace},
     validation,
-    views::{Places, kind},
+    views::{MountPaths, kind},
 };
 use conclave_api::Answer;
 use conclave_catalog::registry::Draft;
@@ -107,12 +107,12 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
 
 /// A key by which a group is looked up.
 #[derive(Clone, Copy)]
-enum Which<'a> {
+enum GroupKey<'a> {
     Id(&'a str),
     Name(&'a str),
 }
 
-impl Which<'_> {
+impl GroupKey<'_> {
     fn find(self, groups: &Groups) -> Option<&Arc<Group>> {
         match self {
             Self::Id(id) => groups.by_id(id),
@@ -122,12 +122,15 @@ impl Which<'_> {
 }
 
 async fn read(call: Call, id: Rest) -> Result<Answer, Refusal> {
-    show(&call, id.as_str(), |groups| Which::Id(id.as_str()).find(groups)).await
+    show(&call, id.as_str(), |groups| {
+        GroupKey::Id(id.as_str()).find(groups)
+    })
+    .await
 }
 
 async fn read_by_name(call: Call, name: Rest) -> Result<Answer, Refusal> {
     show(&call, name.as_str(), |groups| {
-        Which::Name(name.as_str()).find(groups)
+        GroupKey::Name(name.as_str()).find(groups)
     })
     .await
 }
@@ -141,7 +144,7 @@ pub(super) async fn show(
     meant: &str,
     find: impl FnOnce(&Groups) -> Option<&Arc<Group>>,
 ) -> Result<Answer, Refusal> {
-    call.look(&format!("vault group {meant}")).await?;
+    call.audit_lookup(&format!("vault group {meant}")).await?;
     let groups = call.groups().await?;
     let group = find(&groups).ok_or(Refusal::Nothing)?;
     let members = match &group.alias {
@@ -150,11 +153,11 @@ pub(super) async fn show(
             let (all, id, accessor) = (groups.clone(), group.id.clone(), alias.mount_accessor.clone());
             let is_in = move |entity: Arc<super::entity::Entity>| {
                 let alias = entity.alias(&accessor)?;
-                let mut told = alias
+                let mut reported = alias
                     .groups
                     .iter()
                     .filter_map(|name| all.by_alias(&accessor, name));
-                told.any(|group| group.id == id).then(|| entity.id.clone())
+                reported.any(|group| group.id == id).then(|| entity.id.clone())
             };
             page(
                 &call.edge,
@@ -169,7 +172,7 @@ pub(super) async fn show(
         }
         _ => Vec::new(),
     };
-    let places = Places::find(call).await?;
+    let places = MountPaths::find(call).await?;
     let shown = places.group(&call.address.namespace, group, &groups, &members);
     Ok(envelope::answer(&call.caller, &shown))
 }
@@ -183,9 +186,9 @@ async fn list_names(call: Call) -> Result<Answer, Refusal> {
 }
 
 async fn list(call: &Call, key: fn(&Group) -> String) -> Result<Answer, Refusal> {
-    call.look("all vault groups").await?;
-    let (places, groups) = (Places::find(call).await?, call.groups().await?);
-    let listed = groups.all().map(|group| -> Listed {
+    call.audit_lookup("all vault groups").await?;
+    let (places, groups) = (MountPaths::find(call).await?, call.groups().await?);
+    let listed = groups.all().map(|group| -> ListItem {
         let mut about = json!({
             "name": group.name,
             "num_member_entities": group.entities.len(),
@@ -196,7 +199,7 @@ async fn list(call: &Call, key: fn(&Group) -> String) -> Result<Answer, Refusal>
         }
         (key(group), group.id.clone(), about)
     });
-    let mut listed: Vec<Listed> = listed.collect();
+    let mut listed: Vec<ListItem> = listed.collect();
     listed.sort_unstable_by(|one, other| one.0.cmp(&other.0));
     call.answer_list(listed)
 }
@@ -208,8 +211,8 @@ async fn write(call: Call, body: Body) -> Result<Answer, Refusal> {
         validation::text(&fields, "name")?,
     );
     match (&id, &name) {
-        (Some(id), _) => store(&call, Some(Which::Id(id)), name.clone(), &fields).await,
-        (None, Some(meant)) => store(&call, Some(Which::Name(meant)), name.clone(), &fields).await,
+        (Some(id), _) => store(&call, Some(GroupKey::Id(id)), name.clone(), &fields).await,
+        (None, Some(meant)) => store(&call, Some(GroupKey::Name(meant)), name.clone(), &fields).await,
         (None, None) => store(&call, None, None, &fields).await,
     }
 }
@@ -217,14 +220,14 @@ async fn write(call: Call, body: Body) -> Result<Answer, Refusal> {
 async fn write_by_id(call: Call, id: Rest, body: Body) -> Result<Answer, Refusal> {
     let fields = Fields::read(&body)?;
     let name = validation::text(&fields, "name")?;
-    store(&call, Some(Which::Id(id.as_str())), name, &fields).await
+    store(&call, Some(GroupKey::Id(id.as_str())), name, &fields).await
 }
 
 async fn write_by_name(call: Call, name: Rest, body: Body) -> Result<Answer, Refusal> {
     if !validation::is_name(name.as_str()) {
         return Err(Refusal::field("name", "it is too long"));
     }
-    let meant = Which::Name(name.as_str());
+    let meant = GroupKey::Name(name.as_str());
     store(
         &call,
         Some(meant),
@@ -235,7 +238,7 @@ async fn write_by_name(call: Call, name: Rest, body: Body) -> Result<Answer, Ref
 }
 
 /// A request to create or update a group.
-struct Wanted {
+struct GroupRequest {
     name: Option<String>,
     kind: Option<String>,
     entities: Option<BTreeSet<String>>,
@@ -247,7 +250,7 @@ const MEMBERS_MAX: usize = 16_384;
 
 async fn store(
     call: &Call,
-    meant: Option<Which<'_>>,
+    meant: Option<GroupKey<'_>>,
     name: Option<String>,
     fields: &Fields,
 ) -> Result<Answer, Refusal> {
@@ -264,7 +267,7 @@ async fn store(
         }
         Ok(members)
     };
-    let wanted = Wanted {
+    let wanted = GroupRequest {
         name,
         kind: validation::text(fields, "type")?,
         entities: members("member_entity_ids")?,
@@ -276,11 +279,13 @@ async fn store(
     let change = |draft: &mut Draft<'_>| {
         let groups = Groups::of(&*draft.records(call.home())?)?;
         let present = meant.and_then(|meant| meant.find(&groups));
-        if let (None, Some(Which::Id(_))) = (present, meant) {
+        if let (None, Some(GroupKey::Id(_))) = (present, meant) {
             return Err(OperationError::Invalid("invalid group ID".to_owned()));
         }
         let mut group = wanted.of(present, &groups, now_ms)?;
-        SETTINGS.update(&mut group, fields).map_err(within_change)?;
+        SETTINGS
+            .update(&mut group, fields)
+            .map_err(into_operation_error)?;
         replace(draft, call.home(), &group.id, Some(&group))?;
         Ok(present.is_none().then_some(group))
     };
@@ -292,9 +297,9 @@ async fn store(
     Ok(envelope::answer_with_warnings(&call.caller, &shown, &warnings))
 }
 
-impl Wanted {
+impl GroupRequest {
     /// Checks that all newly added entities exist.
-    async fn check_entities(&self, call: &Call, meant: Option<Which<'_>>) -> Result<(), Refusal> {
+    async fn check_entities(&self, call: &Call, meant: Option<GroupKey<'_>>) -> Result<(), Refusal> {
         let Some(entities) = &self.entities else {
             return Ok(());
         };
@@ -308,7 +313,7 @@ impl Wanted {
         let present = meant.and_then(|meant| meant.find(&groups));
         let is_new = |id: &&String| present.is_none_or(|group| !group.entities.contains(*id));
         for id in entities.iter().filter(is_new) {
-            if call.entity(By::Id(id)).await?.is_none() {
+            if call.entity(EntityKey::Id(id)).await?.is_none() {
                 return Err(invalid(format!("invalid entity ID {id:?}")));
             }
         }
@@ -326,8 +331,8 @@ impl Wanted {
         let mut group = present.map_or_else(|| Group::new(now_ms), |group| Group::clone(group));
         match self.kind.as_deref() {
             None => {}
-            Some(said @ ("internal" | "external")) if present.is_none() || said == kind(&group) => {
-                group.is_external = said == "external";
+            Some(supplied @ ("internal" | "external")) if present.is_none() || supplied == kind(&group) => {
+                group.is_external = supplied == "external";
             }
             Some("internal" | "external") => return invalid("group type cannot be changed"),
             Some(_) => return invalid("invalid group type: it is internal or external"),
@@ -348,7 +353,7 @@ impl Wanted {
             if let Some(unknown) = members.iter().find(|id| groups.by_id(id).is_none()) {
                 return invalid(&format!("invalid member group ID {unknown:?}"));
             }
-            if groups.would_hold_itself(&group.id, members) {
+            if groups.would_form_cycle(&group.id, members) {
                 return invalid(
                     "cyclic relationship detected for member group ID: the group would be its own member",
                 );
@@ -376,19 +381,19 @@ impl Group {
 }
 
 async fn delete(call: Call, id: Rest) -> Result<Answer, Refusal> {
-    take_away(&call, Which::Id(id.as_str())).await
+    delete_matching(&call, GroupKey::Id(id.as_str())).await
 }
 
 async fn delete_by_name(call: Call, name: Rest) -> Result<Answer, Refusal> {
-    take_away(&call, Which::Name(name.as_str())).await
+    delete_matching(&call, GroupKey::Name(name.as_str())).await
 }
 
-async fn take_away(call: &Call, meant: Which<'_>) -> Result<Answer, Refusal> {
+async fn delete_matching(call: &Call, meant: GroupKey<'_>) -> Result<Answer, Refusal> {
     let change = |draft: &mut Draft<'_>| {
         let groups = Groups::of(&*draft.records(call.home())?)?;
         let Some(group) = meant.find(&groups) else {
-            let (Which::Id(said) | Which::Name(said)) = meant;
-            return Ok(draft.delete::<Group>(call.home(), said)?);
+            let (GroupKey::Id(supplied) | GroupKey::Name(supplied)) = meant;
+            return Ok(draft.delete::<Group>(call.home(), supplied)?);
         };
         for above in groups.above(&group.id) {
             let mut left = Group::clone(above);

@@ -1,6 +1,6 @@
 //! Finds the entity for a login by its alias, and creates it at the first login.
 
-use super::entity::{Alias, By, Entity, audit_alias, drafted, find, replace};
+use super::entity::{Alias, Entity, EntityKey, audit_alias, drafted, find, replace};
 use crate::policies::present_ms;
 use conclave_api::Edge;
 use conclave_service::{
@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use tokio::time::Instant;
 
 /// The alias that an auth method reports for a login.
-pub(crate) struct Met<'a> {
+pub(crate) struct LoginAlias<'a> {
     pub(crate) mount_accessor: &'a str,
     pub(crate) name: &'a str,
     pub(crate) metadata: &'a BTreeMap<String, String>,
@@ -35,11 +35,11 @@ pub(crate) async fn entity(
     edge: &Edge,
     caller: &Caller,
     home: &NamespacePath,
-    met: Met<'_>,
+    met: LoginAlias<'_>,
     deadline: Instant,
 ) -> Result<String, OperationError> {
     met.check()?;
-    let by = By::Alias {
+    let by = EntityKey::Alias {
         mount_accessor: met.mount_accessor,
         name: met.name,
     };
@@ -86,7 +86,7 @@ pub(crate) async fn entity(
         .await
 }
 
-impl Met<'_> {
+impl LoginAlias<'_> {
     fn check(&self) -> Result<(), OperationError> {
         let invalid = |reason: &str| Err(OperationError::Invalid(reason.to_owned()));
         if self.name.is_empty() {

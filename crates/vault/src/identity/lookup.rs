@@ -10,7 +10,7 @@ use super::{
         routes::{At, Field, Kind, field},
     },
     entities,
-    entity::{By, audit_alias},
+    entity::{EntityKey, audit_alias},
     groups, validation,
 };
 use conclave_api::Answer;
@@ -41,17 +41,17 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
 }
 
 async fn entity(call: Call, body: Body) -> Result<Answer, Refusal> {
-    let known = Known::read(&Fields::read(&body)?)?;
+    let known = LookupKey::read(&Fields::read(&body)?)?;
     found_or_not(&call, entities::show(&call, known.by()).await)
 }
 
 async fn group(call: Call, body: Body) -> Result<Answer, Refusal> {
-    let known = Known::read(&Fields::read(&body)?)?;
-    let show = groups::show(&call, known.said(), |groups| match known.by() {
-        By::Id(id) | By::FormerId(id) => groups.by_id(id),
-        By::Name(name) => groups.by_name(name),
-        By::AliasId(id) => groups.by_alias_id(id),
-        By::Alias { mount_accessor, name } => groups.by_alias(mount_accessor, name),
+    let known = LookupKey::read(&Fields::read(&body)?)?;
+    let show = groups::show(&call, known.audit_name(), |groups| match known.by() {
+        EntityKey::Id(id) | EntityKey::FormerId(id) => groups.by_id(id),
+        EntityKey::Name(name) => groups.by_name(name),
+        EntityKey::AliasId(id) => groups.by_alias_id(id),
+        EntityKey::Alias { mount_accessor, name } => groups.by_alias(mount_accessor, name),
     });
     found_or_not(&call, show.await)
 }
@@ -65,14 +65,14 @@ fn found_or_not(call: &Call, answer: Result<Answer, Refusal>) -> Result<Answer, 
 }
 
 /// The one criterion of a lookup.
-enum Known {
+enum LookupKey {
     Id(String),
     Name(String),
     AliasId(String),
     Alias { mount_accessor: String, name: String },
 }
 
-impl Known {
+impl LookupKey {
     fn read(fields: &Fields) -> Result<Self, Refusal> {
         let text = |name| validation::text(fields, name);
         let (id, name, alias_id) = (text("id")?, text("name")?, text("alias_id")?);
@@ -93,19 +93,19 @@ impl Known {
     }
 
     /// What was asked for, as the audit log shows it.
-    fn said(&self) -> &str {
+    fn audit_name(&self) -> &str {
         match self {
-            Self::Id(said) | Self::Name(said) | Self::AliasId(said) => said,
+            Self::Id(supplied) | Self::Name(supplied) | Self::AliasId(supplied) => supplied,
             Self::Alias { mount_accessor, name } => audit_alias(mount_accessor, name),
         }
     }
 
-    fn by(&self) -> By<'_> {
+    fn by(&self) -> EntityKey<'_> {
         match self {
-            Self::Id(id) => By::Id(id),
-            Self::Name(name) => By::Name(name),
-            Self::AliasId(id) => By::AliasId(id),
-            Self::Alias { mount_accessor, name } => By::Alias { mount_accessor, name },
+            Self::Id(id) => EntityKey::Id(id),
+            Self::Name(name) => EntityKey::Name(name),
+            Self::AliasId(id) => EntityKey::AliasId(id),
+            Self::Alias { mount_accessor, name } => EntityKey::Alias { mount_accessor, name },
         }
     }
 }

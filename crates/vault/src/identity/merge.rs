@@ -11,7 +11,7 @@ use super::{
         routes::{At, Kind, field},
     },
     entities::replace_members,
-    entity::{Alias, By, Entity, drafted, replace},
+    entity::{Alias, Entity, EntityKey, drafted, replace},
     validation,
 };
 use conclave_api::Answer;
@@ -75,7 +75,7 @@ async fn merge(call: Call, body: Body) -> Result<Answer, Refusal> {
     }
     let change = |draft: &mut Draft<'_>| {
         let find = |draft: &mut Draft<'_>, id: &str, reason: &str| {
-            let entity = drafted(draft, call.home(), By::Id(id))?;
+            let entity = drafted(draft, call.home(), EntityKey::Id(id))?;
             entity.ok_or_else(|| OperationError::Invalid(reason.to_owned()))
         };
         let before = find(draft, &to, "entity id to merge to is invalid")?;
@@ -83,7 +83,7 @@ async fn merge(call: Call, body: Body) -> Result<Answer, Refusal> {
         merged.changed_ms = present_ms(&call.edge);
         for id in &from {
             let ended = find(draft, id, "entity id to merge from is invalid")?;
-            merged.take_over(&ended, &keep)?;
+            merged.absorb(&ended, &keep)?;
             replace(draft, call.home(), Some(&ended), None)?;
         }
         replace(draft, call.home(), Some(&before), Some(&merged))?;
@@ -97,7 +97,7 @@ async fn merge(call: Call, body: Body) -> Result<Answer, Refusal> {
 impl Entity {
     /// Takes over another entity's aliases and IDs, but not its policies. `keep` selects the alias where both
     /// have one at the same mount.
-    fn take_over(&mut self, other: &Self, keep: &[String]) -> Result<(), OperationError> {
+    fn absorb(&mut self, other: &Self, keep: &[String]) -> Result<(), OperationError> {
         for alias in &other.aliases {
             if let Some(at) = self
                 .aliases
@@ -146,7 +146,7 @@ mod tests {
     fn merged(keep: &[&str]) -> Result<Vec<String>, OperationError> {
         let keep: Vec<String> = keep.iter().map(|&id| id.to_owned()).collect();
         let mut to = entity("to", &["m1", "m2"]);
-        to.take_over(&entity("from", &["m2", "m3"]), &keep)?;
+        to.absorb(&entity("from", &["m2", "m3"]), &keep)?;
         assert_eq!(to.merged, ["from"]);
         Ok(to.aliases.into_iter().map(|alias| alias.id).collect())
     }

@@ -30,8 +30,8 @@ mod views;
 
 pub use alias_cleanup::alias_clean_up;
 pub use entity::{audit_alias, count as count_entities};
-pub(crate) use login::{Met, entity};
-pub(crate) use token_entity::{Known, policies_of};
+pub(crate) use login::{LoginAlias, entity};
+pub(crate) use token_entity::{TokenEntity, policies_of};
 
 use crate::{backend::Backend, routes::At};
 use conclave_service::mounts::Engine;

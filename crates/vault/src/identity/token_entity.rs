@@ -2,8 +2,8 @@
 //! templates.
 
 use super::{
-    entity::{self, By, Entity},
-    group::{Changes, Group, Groups},
+    entity::{self, Entity, EntityKey},
+    group::{Group, GroupChangeCount, Groups},
 };
 use conclave_api::Edge;
 use conclave_catalog::registry::{DamagedRecord, Records};
@@ -15,7 +15,7 @@ use std::sync::Arc;
 use tokio::time::Instant;
 
 /// The entity that a token belongs to.
-pub(crate) struct Known {
+pub(crate) struct TokenEntity {
     id: String,
     /// `None` if the entity was deleted or disabled. Its tokens are then denied everything.
     entity: Option<Arc<Entity>>,
@@ -23,7 +23,7 @@ pub(crate) struct Known {
     pub(crate) unchanged: Precondition,
 }
 
-impl Known {
+impl TokenEntity {
     /// Finds the entity in this node's applied state, following a merge.
     pub(crate) async fn find(
         edge: &Edge,
@@ -33,7 +33,7 @@ impl Known {
     ) -> Result<Self, OperationError> {
         let mut seen = entity::look(edge, home, id, deadline).await?;
         if seen.record.is_none()
-            && let Some(now) = entity::find(edge, home, By::FormerId(id), deadline).await?
+            && let Some(now) = entity::find(edge, home, EntityKey::FormerId(id), deadline).await?
         {
             seen = entity::look(edge, home, &now.id, deadline).await?;
         }
@@ -52,7 +52,7 @@ impl Known {
     ) -> Result<Precondition, OperationError> {
         let registry = edge.operations.registry();
         Ok(registry
-            .look::<Changes>(home, Changes::NAME, deadline)
+            .look::<GroupChangeCount>(home, GroupChangeCount::NAME, deadline)
             .await?
             .unchanged)
     }
@@ -111,7 +111,7 @@ pub(crate) async fn policies_of(
     entity: &str,
     deadline: Instant,
 ) -> Result<Vec<String>, OperationError> {
-    let known = Known::find(edge, home, entity, deadline).await?;
+    let known = TokenEntity::find(edge, home, entity, deadline).await?;
     let records = edge.operations.registry().records(home, deadline).await?;
     Ok(known.policies(&records)?)
 }

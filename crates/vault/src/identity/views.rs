@@ -12,9 +12,9 @@ use serde_json::{Map, Value, json};
 use std::{collections::BTreeMap, sync::Arc};
 
 /// The type and path of each mount of a namespace, by accessor.
-pub(super) struct Places(BTreeMap<String, (&'static str, String)>);
+pub(super) struct MountPaths(BTreeMap<String, (&'static str, String)>);
 
-impl Places {
+impl MountPaths {
     /// Reads the mounts from this node's applied state.
     pub(super) async fn find(call: &Call) -> Result<Self, Refusal> {
         let mounts = call

@@ -1,13 +1,13 @@
 //! Issues the token for a successful login, and audits failed logins.
 
-use super::{LoggedIn, TokenParameters};
+use super::{AuthResult, TokenParameters};
 use crate::{
     address::Address,
     envelope,
     errors::{Refusal, invalid},
-    identity::{self, Met},
+    identity::{self, LoginAlias},
     token_namespace::token_names,
-    tokens::{Auth, MountTtls, Terms, cleaned_policies, identity_policies},
+    tokens::{Auth, MountTtls, TtlSettings, cleaned_policies, identity_policies},
 };
 use conclave_api::{Answer, Edge};
 use conclave_audit::Subject;
@@ -22,7 +22,7 @@ use ipnet::IpNet;
 use std::time::Duration;
 
 /// The maximum total size of a login's token and alias metadata.
-const SAID_BYTES_MAX: usize = 16 * 1024;
+const METADATA_BYTES_MAX: usize = 16 * 1024;
 /// The maximum length of a display name.
 const NAME_BYTES_MAX: usize = 512;
 
@@ -31,14 +31,18 @@ pub fn issue<'a>(
     edge: &'a Edge,
     caller: &'a Caller,
     address: &'a Address,
-    who: LoggedIn,
+    who: AuthResult,
 ) -> BoxFuture<'a, Result<Answer, Refusal>> {
     Box::pin(async move {
         let mount = &address.mounted.mount;
         let policies = policies(&who.parameters)?;
-        let said = who.metadata.iter().chain(&who.alias_metadata);
-        if said.map(|(key, value)| key.len() + value.len()).sum::<usize>() > SAID_BYTES_MAX {
-            let reason = format!("what is said of the login has more than {SAID_BYTES_MAX} bytes");
+        let supplied = who.metadata.iter().chain(&who.alias_metadata);
+        if supplied
+            .map(|(key, value)| key.len() + value.len())
+            .sum::<usize>()
+            > METADATA_BYTES_MAX
+        {
+            let reason = format!("what is said of the login has more than {METADATA_BYTES_MAX} bytes");
             return Err(invalid(reason));
         }
         let deadline = edge.deadline();
@@ -60,7 +64,7 @@ pub fn issue<'a>(
             account: Some(named(&account)),
             ..caller.clone()
         };
-        let met = Met {
+        let met = LoginAlias {
             mount_accessor: &mount.accessor,
             name: &who.alias,
             metadata: &who.alias_metadata,
@@ -73,7 +77,7 @@ pub fn issue<'a>(
             Err(OperationError::Denied) => {
                 let denied = OperationError::Denied.into();
                 let alias = identity::audit_alias(&mount.accessor, &who.alias);
-                return Err(refused(edge, &caller, address, alias, denied).await);
+                return Err(reject_login(edge, &caller, address, alias, denied).await);
             }
             entity => entity?,
         };
@@ -123,7 +127,7 @@ pub fn issue<'a>(
 
 /// Audits a failed login, possibly aggregated with others from the same address. `who` is the name that the
 /// caller tried. Returns `refusal`, or the error that prevented the audit entry.
-pub fn refused<'a>(
+pub fn reject_login<'a>(
     edge: &'a Edge,
     caller: &'a Caller,
     address: &'a Address,
@@ -171,9 +175,9 @@ pub(super) fn policies(parameters: &TokenParameters) -> Result<Vec<String>, Refu
 }
 
 /// Combines the role's TTL settings with the mount's.
-fn terms(parameters: &TokenParameters, mount: MountTtls) -> Terms {
+fn terms(parameters: &TokenParameters, mount: MountTtls) -> TtlSettings {
     let ms = Duration::from_millis;
-    Terms {
+    TtlSettings {
         ttl: ms(parameters.ttl_ms),
         period: ms(parameters.period_ms),
         explicit_max: ms(parameters.explicit_max_ttl_ms),
@@ -251,8 +255,8 @@ mod tests {
         assert_eq!(given(&[], false), some(&["default"]));
         assert_eq!(given(&["B", "a", "b"], false), some(&["a", "b", "default"]));
         assert_eq!(given(&["a"], true), some(&["a"]));
-        for refused in ["root", "Root", "response-wrapping"] {
-            assert_eq!(given(&["a", refused], false), None, "{refused}");
+        for rejected in ["root", "Root", "response-wrapping"] {
+            assert_eq!(given(&["a", rejected], false), None, "{rejected}");
         }
     }
 }

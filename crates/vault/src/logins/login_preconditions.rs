@@ -15,7 +15,7 @@ use std::sync::{
 use tokio::time::Instant;
 
 /// The user or role record that a login is based on.
-pub struct Found<R> {
+pub struct LoginRecord<R> {
     /// Its name in the registry.
     name: String,
     pub record: Arc<R>,
@@ -28,7 +28,7 @@ pub async fn find<R: Record>(
     home: &NamespacePath,
     name: String,
     deadline: Instant,
-) -> Result<Option<Found<R>>, OperationError> {
+) -> Result<Option<LoginRecord<R>>, OperationError> {
     match look(edge, home, &name, deadline).await? {
         Some(found) => Ok(Some(found)),
         None => find_now(edge, home, name, deadline).await,
@@ -41,7 +41,7 @@ pub async fn find_now<R: Record>(
     home: &NamespacePath,
     name: String,
     deadline: Instant,
-) -> Result<Option<Found<R>>, OperationError> {
+) -> Result<Option<LoginRecord<R>>, OperationError> {
     edge.cluster.read_barrier(deadline).await?;
     look(edge, home, &name, deadline).await
 }
@@ -51,11 +51,11 @@ async fn look<R: Record>(
     home: &NamespacePath,
     name: &str,
     deadline: Instant,
-) -> Result<Option<Found<R>>, OperationError> {
+) -> Result<Option<LoginRecord<R>>, OperationError> {
     let looking = edge.operations.registry().look(home, name, deadline);
     let Seen { record, unchanged } = looking.await?;
     let name = name.to_owned();
-    Ok(record.map(|record| Found {
+    Ok(record.map(|record| LoginRecord {
         name,
         record,
         unchanged,
@@ -64,18 +64,18 @@ async fn look<R: Record>(
 
 /// A lease that was presented to log in.
 #[derive(Clone, Copy)]
-pub struct Presented {
+pub struct PresentedLease {
     pub lease: LeaseId,
     /// Whether the lease has limited uses, so that the login spends one.
     pub is_counted: bool,
 }
 
-impl<R: Record + PartialEq> Found<R> {
+impl<R: Record + PartialEq> LoginRecord<R> {
     /// The preconditions for the command that issues the token.
-    pub fn basis(self, edge: &Arc<Edge>, home: &NamespacePath, presented: Option<Presented>) -> Basis {
-        let living = presented.map(|Presented { lease, .. }| Precondition::Living { lease });
+    pub fn basis(self, edge: &Arc<Edge>, home: &NamespacePath, presented: Option<PresentedLease>) -> Basis {
+        let living = presented.map(|PresentedLease { lease, .. }| Precondition::Living { lease });
         let by = living.into_iter().chain([self.unchanged]).collect();
-        let judge = Standing {
+        let judge = LoginAuthorizer {
             edge: edge.clone(),
             home: home.clone(),
             found: self,
@@ -84,7 +84,7 @@ impl<R: Record + PartialEq> Found<R> {
         };
         let basis = Basis::new(Arc::new(judge), by);
         match presented {
-            Some(Presented {
+            Some(PresentedLease {
                 lease,
                 is_counted: true,
             }) => basis.spending(lease),
@@ -93,16 +93,16 @@ impl<R: Record + PartialEq> Found<R> {
     }
 }
 
-struct Standing<R> {
+struct LoginAuthorizer<R> {
     edge: Arc<Edge>,
     home: NamespacePath,
-    found: Found<R>,
-    presented: Option<Presented>,
+    found: LoginRecord<R>,
+    presented: Option<PresentedLease>,
     /// The login has spent a use. It continues even if that was the last one.
     is_use_spent: AtomicBool,
 }
 
-impl<R: Record + PartialEq> Judge for Standing<R> {
+impl<R: Record + PartialEq> Judge for LoginAuthorizer<R> {
     fn judge(&self, _: By, deadline: Instant) -> BoxFuture<'_, Result<Judgement, Unjudged>> {
         Box::pin(async move {
             let now_ms = self.edge.cluster.read_barrier(deadline).await?.now_ms();
@@ -116,7 +116,7 @@ impl<R: Record + PartialEq> Judge for Standing<R> {
             let is_same = seen.record.is_some_and(|record| *record == *self.found.record);
             let mut by = vec![seen.unchanged];
             let mut lives = true;
-            if let Some(Presented { lease, .. }) = self.presented
+            if let Some(PresentedLease { lease, .. }) = self.presented
                 && !self.is_use_spent.load(Ordering::Acquire)
             {
                 let view = self.edge.cluster.view().lease(lease, now_ms)?;

@@ -8,7 +8,7 @@ use super::{
         errors::Refusal,
         fields::Fields,
         paths::Rest,
-        routes::{At, Field, Terms},
+        routes::{At, Field, RouteOptions},
     },
     TokenParameters,
     names::named,
@@ -44,7 +44,7 @@ pub fn routes<R: MethodRole>([all, all_too, one]: [&'static str; 3]) -> Vec<(&'s
         .write(Put, write::<R>)
         .delete(Delete, delete::<R>)
         .fields(&R::fields())
-        .on(Terms::making(records::is_there::<R>));
+        .with_options(RouteOptions::with_existence_check(records::exists::<R>));
     vec![(all, of_all()), (all_too, of_all()), (one, of_one)]
 }
 
@@ -56,15 +56,15 @@ async fn read<R: MethodRole>(call: Call, name: Rest) -> Result<Answer, Refusal> 
 async fn write<R: MethodRole>(call: Call, name: Rest, body: Body) -> Result<Answer, Refusal> {
     let (name, fields) = (named(&name)?, Fields::read(&body)?);
     TokenParameters::require_upgraded_nodes(&call, &fields).await?;
-    let told = Mutex::new(Vec::new());
+    let collected = Mutex::new(Vec::new());
     let made = |present: Option<&R>| {
         let mut role = present.cloned().unwrap_or_default();
         let warnings = role.update(&fields)?;
-        *told.lock().unwrap_or_else(PoisonError::into_inner) = warnings;
+        *collected.lock().unwrap_or_else(PoisonError::into_inner) = warnings;
         Ok(role)
     };
     records::change(&call, &name, made).await?;
-    let mut warnings = told.into_inner().unwrap_or_else(PoisonError::into_inner);
+    let mut warnings = collected.into_inner().unwrap_or_else(PoisonError::into_inner);
     warnings.extend(fields.warnings(&R::fields()));
     Ok(envelope::done(&call.caller, &warnings))
 }

@@ -22,8 +22,8 @@ mod parameters;
 pub mod records;
 mod renewal;
 
-pub use issue::{issue, refused};
-pub use parameters::{Former, TokenParameters};
+pub use issue::{issue, reject_login};
+pub use parameters::{DeprecatedField, TokenParameters};
 pub use renewal::{Renewal, RenewalFuture, renewed_by};
 
 use super::{errors::Refusal, fields::Fields};
@@ -32,7 +32,7 @@ use conclave_types::credential;
 use std::collections::BTreeMap;
 
 /// A successful authentication, as an auth method reports it.
-pub struct LoggedIn {
+pub struct AuthResult {
     /// The name of the entity alias, which must be stable: a user name, a role ID or a claim.
     pub alias: String,
     /// The alias's metadata, for policy templates.
@@ -61,7 +61,7 @@ pub fn login_field(fields: &Fields, name: &'static str) -> Option<String> {
 
 /// Converts an error for use inside a change of records, where only the service layer's errors can be
 /// returned.
-pub fn within_change(refusal: Refusal) -> OperationError {
+pub fn into_operation_error(refusal: Refusal) -> OperationError {
     match refusal {
         Refusal::Operation(error) => error,
         Refusal::Field { name, reason } => OperationError::Invalid(format!("{name}: {reason}")),

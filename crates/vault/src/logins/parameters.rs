@@ -47,13 +47,13 @@ pub struct TokenParameters {
     /// A token can be used only from the address that logged in.
     pub strictly_bind_ip: bool,
     /// The settings that were written under their deprecated names. Reads show those names too.
-    pub former: BTreeSet<Former>,
+    pub former: BTreeSet<DeprecatedField>,
 }
 
 /// The deprecated name of a token setting, without `token_`. Each auth method accepts some of these.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Former {
+pub enum DeprecatedField {
     BoundCidrs,
     ExplicitMaxTtl,
     MaxTtl,
@@ -63,7 +63,7 @@ pub enum Former {
     Ttl,
 }
 
-impl Former {
+impl DeprecatedField {
     pub fn name(self) -> &'static str {
         match self {
             Self::BoundCidrs => "bound_cidrs",
@@ -177,7 +177,7 @@ impl TokenParameters {
         "batch tokens are not supported: service tokens are issued instead";
 
     /// The request fields. `known` lists the deprecated names that the auth method also accepts.
-    pub fn fields(known: &[Former]) -> Vec<Field> {
+    pub fn fields(known: &[DeprecatedField]) -> Vec<Field> {
         const DEPRECATED: &str = "Deprecated name of the same field with the prefix `token_`.";
         let mut fields = SETTINGS.fields();
         for former in known {
@@ -209,7 +209,7 @@ impl TokenParameters {
     }
 
     /// Stores what the request sets and leaves the rest unchanged.
-    pub fn update(&mut self, fields: &Fields, known: &[Former]) -> Result<(), Refusal> {
+    pub fn update(&mut self, fields: &Fields, known: &[DeprecatedField]) -> Result<(), Refusal> {
         // The deprecated names come first, so that the current name wins if a request has both.
         for former in known {
             self.update_by(fields, *former)?;
@@ -220,12 +220,12 @@ impl TokenParameters {
 
     /// Like [`Self::update`], for the policies alone.
     pub fn update_policies(&mut self, fields: &Fields) -> Result<(), Refusal> {
-        self.update_by(fields, Former::Policies)?;
+        self.update_by(fields, DeprecatedField::Policies)?;
         SETTINGS.update_one(self, POLICIES, fields, POLICIES)
     }
 
     /// Stores a value given under a deprecated name. Reads show that name until the current one is written.
-    fn update_by(&mut self, fields: &Fields, former: Former) -> Result<(), Refusal> {
+    fn update_by(&mut self, fields: &Fields, former: DeprecatedField) -> Result<(), Refusal> {
         if fields.has(former.name()) {
             self.former.insert(former);
         } else if fields.has(former.current_name()) {
@@ -344,7 +344,7 @@ mod tests {
     use super::*;
 
     fn updated(parameters: &mut TokenParameters, body: &str) -> Result<(), Refusal> {
-        let known = [Former::Ttl, Former::Policies];
+        let known = [DeprecatedField::Ttl, DeprecatedField::Policies];
         parameters.update(&Fields::read(body.as_bytes())?, &known)
     }
 

@@ -2,15 +2,14 @@
 
 use super::{
     super::{
-        address::Way,
+        address::RequestTarget,
         call::Call,
         envelope,
         errors::Refusal,
         listing::{self, LISTED_MAX},
     },
-    login_preconditions,
+    into_operation_error, login_preconditions,
     names::record,
-    within_change,
 };
 use conclave_api::{Answer, Edge};
 use conclave_catalog::registry::Record;
@@ -23,13 +22,13 @@ use std::sync::Arc;
 use tokio::time::Instant;
 
 /// The existence check for a record that the second segment of a path names, as in `users/alice`.
-pub fn is_there<'a, R: Record>(
+pub fn exists<'a, R: Record>(
     edge: &'a Edge,
-    way: &'a Way,
+    target: &'a RequestTarget,
     deadline: Instant,
 ) -> BoxFuture<'a, Result<bool, OperationError>> {
     Box::pin(async move {
-        let (Some(mounted), Some(rest)) = (&way.mounted, way.rest()) else {
+        let (Some(mounted), Some(rest)) = (&target.mounted, target.rest()) else {
             return Ok(false);
         };
         let name = rest.split('/').nth(1).unwrap_or_default();
@@ -39,7 +38,7 @@ pub fn is_there<'a, R: Record>(
             _ => name.to_lowercase(),
         };
         let record = format!("{}/{name}", mounted.mount.accessor);
-        let found = login_preconditions::find_now::<R>(edge, &way.namespace.home, record, deadline);
+        let found = login_preconditions::find_now::<R>(edge, &target.namespace.home, record, deadline);
         Ok(found.await?.is_some())
     })
 }
@@ -47,7 +46,7 @@ pub fn is_there<'a, R: Record>(
 /// Audits the lookup and reads a record.
 pub async fn look<R: Record>(call: &Call, name: &str) -> Result<Arc<R>, Refusal> {
     let name = record(&call.address, name);
-    call.look(&format!("{} {name}", R::KIND)).await?;
+    call.audit_lookup(&format!("{} {name}", R::KIND)).await?;
     let registry = call.edge.operations.registry();
     let seen = registry.look::<R>(call.home(), &name, call.deadline()).await;
     seen.map_err(OperationError::from)?.record.ok_or(Refusal::Nothing)
@@ -62,7 +61,7 @@ pub async fn change<R: Record>(
     let change = |present: Result<Option<Arc<R>>, _>| {
         // A corrupt record can be overwritten.
         let present = present.ok().flatten();
-        change(present.as_deref()).map(Some).map_err(within_change)
+        change(present.as_deref()).map(Some).map_err(into_operation_error)
     };
     write(call, name, &change).await
 }
@@ -81,7 +80,7 @@ async fn write<R: Record>(call: &Call, name: &str, change: &ChangeRecord<'_, R>)
 
 /// Lists the names of a mount's records of one kind.
 pub async fn list<R: Record>(call: Call) -> Result<Answer, Refusal> {
-    call.look(&format!("all {}s", R::KIND)).await?;
+    call.audit_lookup(&format!("all {}s", R::KIND)).await?;
     let (mount, registry) = (
         &call.address.mounted.mount.accessor,
         call.edge.operations.registry(),

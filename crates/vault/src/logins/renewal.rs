@@ -2,7 +2,7 @@
 //! login.
 
 use super::{TokenParameters, issue::policies, login_preconditions};
-use crate::{backend::Backends, tokens::Terms};
+use crate::{backend::Backends, tokens::TtlSettings};
 use conclave_api::Edge;
 use conclave_catalog::registry::Record;
 use conclave_identity::ConnectionIdentity;
@@ -46,7 +46,10 @@ impl<'a> Renewal<'a> {
 /// The limits that a user or role currently sets for one of its tokens, without those of the mount. `None`
 /// forbids the renewal: the record was deleted, or its policies changed and the method requires the same
 /// ones.
-pub async fn renewed_by(backends: Backends, renewal: Renewal<'_>) -> Result<Option<Terms>, OperationError> {
+pub async fn renewed_by(
+    backends: Backends,
+    renewal: Renewal<'_>,
+) -> Result<Option<TtlSettings>, OperationError> {
     let Renewal { token, role, .. } = renewal;
     let method = backends
         .named(&role.method, true)
@@ -69,7 +72,7 @@ pub async fn renewed_by(backends: Backends, renewal: Renewal<'_>) -> Result<Opti
     };
     let parameters = parameters.filter(gives_the_same);
     let ms = Duration::from_millis;
-    Ok(parameters.map(|parameters| Terms {
+    Ok(parameters.map(|parameters| TtlSettings {
         // A token role has no TTL of its own. For a login, 0 selects the mount's default.
         ttl: ms(match (role.method.as_str(), parameters.ttl_ms) {
             ("token", 0) => token.ttl_ms,
@@ -81,6 +84,6 @@ pub async fn renewed_by(backends: Backends, renewal: Renewal<'_>) -> Result<Opti
             _ => token.explicit_max_ms,
         }),
         max: ms(parameters.max_ttl_ms),
-        ..Terms::default()
+        ..TtlSettings::default()
     }))
 }

@@ -26,8 +26,8 @@ use conclave_service::operations::{Caller, OperationError};
 use conclave_vault_policy::Policy;
 use serde::Serialize;
 use std::sync::Arc;
-use stored::{DEFAULT, Kept, RESPONSE_WRAPPING, Stored};
-use write_request::Wanted;
+use stored::{DEFAULT, PolicyFields, RESPONSE_WRAPPING, StoredPolicy};
+use write_request::PolicyWrite;
 
 /// The routes, which the `sys/` backend serves.
 pub fn routes() -> Vec<(&'static str, At)> {
@@ -35,7 +35,7 @@ pub fn routes() -> Vec<(&'static str, At)> {
     const ALL: &str = "The names of all policies.";
     const ONE: &str = "A policy: what tokens that have it may do.";
     let all = || At::new(ALL).list(List, list);
-    let formerly_all = || At::new(ALL).read(List, list_as_before).list(List, list_as_before);
+    let legacy_list = || At::new(ALL).read(List, list_legacy).list(List, list_legacy);
     vec![
         ("/sys/policies/acl", all()),
         ("/sys/policies/acl/", all()),
@@ -49,14 +49,14 @@ pub fn routes() -> Vec<(&'static str, At)> {
                 .delete(Delete, delete)
                 .fields(&write_request::FIELDS),
         ),
-        ("/sys/policy", formerly_all()),
-        ("/sys/policy/", formerly_all()),
+        ("/sys/policy", legacy_list()),
+        ("/sys/policy/", legacy_list()),
         (
             "/sys/policy/{*name}",
             At::new(ONE)
-                .read(Info, read_as_before)
-                .list(List, list_from_as_before)
-                .write(Put, write_as_before)
+                .read(Info, read_legacy)
+                .list(List, list_from_legacy)
+                .write(Put, write_legacy)
                 .delete(Delete, delete)
                 .fields(&write_request::FIELDS),
         ),
@@ -67,46 +67,46 @@ const NAME_BYTES_MAX: usize = 512;
 
 /// The path through which policies are accessed.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Route {
+enum PolicyRoute {
     /// `sys/policies/acl`.
-    Present,
+    Current,
     /// `sys/policy`. It calls the text `rules`, and repeats `data` at the top level of responses.
-    Former,
+    Legacy,
 }
 
 pub(super) async fn list(call: Call) -> Result<Answer, Refusal> {
-    Route::Present.list(&call, "").await
+    PolicyRoute::Current.list(&call, "").await
 }
 
-pub(super) async fn list_as_before(call: Call) -> Result<Answer, Refusal> {
-    Route::Former.list(&call, "").await
+pub(super) async fn list_legacy(call: Call) -> Result<Answer, Refusal> {
+    PolicyRoute::Legacy.list(&call, "").await
 }
 
 /// Lists the policies whose names start with a directory.
 pub(super) async fn list_from(call: Call, path: Rest) -> Result<Answer, Refusal> {
     let folder = format!("{}/", path.as_str().trim_end_matches('/'));
-    Route::Present.list(&call, &folder).await
+    PolicyRoute::Current.list(&call, &folder).await
 }
 
-pub(super) async fn list_from_as_before(call: Call, path: Rest) -> Result<Answer, Refusal> {
+pub(super) async fn list_from_legacy(call: Call, path: Rest) -> Result<Answer, Refusal> {
     let folder = format!("{}/", path.as_str().trim_end_matches('/'));
-    Route::Former.list(&call, &folder).await
+    PolicyRoute::Legacy.list(&call, &folder).await
 }
 
 pub(super) async fn read(call: Call, path: Rest) -> Result<Answer, Refusal> {
-    Route::Present.read(&call, path.as_str()).await
+    PolicyRoute::Current.read(&call, path.as_str()).await
 }
 
-pub(super) async fn read_as_before(call: Call, path: Rest) -> Result<Answer, Refusal> {
-    Route::Former.read(&call, path.as_str()).await
+pub(super) async fn read_legacy(call: Call, path: Rest) -> Result<Answer, Refusal> {
+    PolicyRoute::Legacy.read(&call, path.as_str()).await
 }
 
 pub(super) async fn write(call: Call, path: Rest, body: Body) -> Result<Answer, Refusal> {
-    Route::Present.write(&call, path.as_str(), &body).await
+    PolicyRoute::Current.write(&call, path.as_str(), &body).await
 }
 
-pub(super) async fn write_as_before(call: Call, path: Rest, body: Body) -> Result<Answer, Refusal> {
-    Route::Former.write(&call, path.as_str(), &body).await
+pub(super) async fn write_legacy(call: Call, path: Rest, body: Body) -> Result<Answer, Refusal> {
+    PolicyRoute::Legacy.write(&call, path.as_str(), &body).await
 }
 
 /// Changes only the fields that the request sets.
@@ -114,8 +114,8 @@ pub(super) async fn patch(call: Call, path: Rest, body: Body) -> Result<Answer, 
     let mut warnings = Vec::new();
     let name = name_to_write(path.as_str(), &mut warnings)?;
     let fields = Fields::read(&body)?;
-    let wanted = Wanted::read(&fields, fields.string("policy")?)?;
-    let make = |present: Option<&Kept>| wanted.patched(present.ok_or(OperationError::NotFound)?);
+    let wanted = PolicyWrite::read(&fields, fields.string("policy")?)?;
+    let make = |present: Option<&PolicyFields>| wanted.patched(present.ok_or(OperationError::NotFound)?);
     store(&call, &name, &make).await?;
     warnings.extend(fields.unknown(&write_request::KNOWN));
     Ok(envelope::done(&call.caller, &warnings))
@@ -130,12 +130,12 @@ pub(super) async fn delete(call: Call, path: Rest) -> Result<Answer, Refusal> {
     }
     let (operations, home) = (&call.edge.operations, call.home());
     operations
-        .change_record::<Stored>(&call.caller, home, &name, &|_| Ok(None), call.deadline())
+        .change_record::<StoredPolicy>(&call.caller, home, &name, &|_| Ok(None), call.deadline())
         .await?;
     Ok(envelope::done(&call.caller, &[]))
 }
 
-impl Route {
+impl PolicyRoute {
     async fn list(self, call: &Call, folder: &str) -> Result<Answer, Refusal> {
         #[derive(Serialize)]
         struct Names<'a> {
@@ -153,29 +153,32 @@ impl Route {
         if folder.is_empty() && call.address.namespace.is_root() {
             names.push(ROOT.to_owned());
         }
-        call.bearer.retain_shown(&mut names);
+        call.bearer.retain_visible(&mut names);
         if names.is_empty() {
             return Err(Refusal::Nothing);
         }
         let names = Names {
             keys: &names,
-            policies: (self == Self::Former).then_some(&names),
+            policies: (self == Self::Legacy).then_some(&names),
         };
         Ok(self.answer(&call.caller, &names))
     }
 
     async fn read(self, call: &Call, name: &str) -> Result<Answer, Refusal> {
         let name = cleaned(name);
-        let what = format!("{} {name}", Stored::KIND);
+        let what = format!("{} {name}", StoredPolicy::KIND);
         let (operations, home) = (&call.edge.operations, call.home());
         let records = operations
             .see_records(&call.caller, home, &what, call.deadline())
             .await?;
         if name == ROOT {
-            return Ok(self.answer(&call.caller, &Shown::new(&name, &Kept::default(), self)));
+            return Ok(self.answer(
+                &call.caller,
+                &PolicyView::new(&name, &PolicyFields::default(), self),
+            ));
         }
         let found = stored::find(&records, &name, stored::present_ms(&call.edge))?.ok_or(Refusal::Nothing)?;
-        Ok(self.answer(&call.caller, &Shown::new(&name, found.kept(), self)))
+        Ok(self.answer(&call.caller, &PolicyView::new(&name, found.kept(), self)))
     }
 
     async fn write(self, call: &Call, name: &str, body: &Body) -> Result<Answer, Refusal> {
@@ -183,14 +186,14 @@ impl Route {
         let name = name_to_write(name, &mut warnings)?;
         let fields = Fields::read(body)?;
         let mut text = fields.string("policy")?.filter(|text| !text.is_empty());
-        if text.is_none() && self == Self::Former {
+        if text.is_none() && self == Self::Legacy {
             text = fields.string("rules")?.filter(|text| !text.is_empty());
             warnings.push("'rules' is deprecated, please use 'policy' instead".to_owned());
         }
         if text.is_none() {
             return Err(invalid("'policy' parameter not supplied or empty"));
         }
-        let wanted = Wanted::read(&fields, text)?;
+        let wanted = PolicyWrite::read(&fields, text)?;
         store(call, &name, &|present| wanted.made(present)).await?;
         // Clients expect a 204, so unknown fields are reported only if there are other warnings.
         if !warnings.is_empty() {
@@ -201,8 +204,8 @@ impl Route {
 
     fn answer(self, caller: &Caller, data: &impl Serialize) -> Answer {
         match self {
-            Self::Present => envelope::answer(caller, data),
-            Self::Former => envelope::answer_on_top(caller, data),
+            Self::Current => envelope::answer(caller, data),
+            Self::Legacy => envelope::answer_flattened(caller, data),
         }
     }
 }
@@ -210,12 +213,12 @@ impl Route {
 async fn store(
     call: &Call,
     name: &str,
-    make: &(dyn Fn(Option<&Kept>) -> Result<Kept, OperationError> + Send + Sync),
+    make: &(dyn Fn(Option<&PolicyFields>) -> Result<PolicyFields, OperationError> + Send + Sync),
 ) -> Result<(), OperationError> {
     let built_in = stored::built_in(name);
     let (operations, home) = (&call.edge.operations, call.home());
     let is_upgrading = call.edge.cluster.view().meta().rules_version < CHECKED_RETENTION;
-    let change = |present: Result<Option<Arc<Stored>>, DamagedRecord>| {
+    let change = |present: Result<Option<Arc<StoredPolicy>>, DamagedRecord>| {
         // A corrupt record can be overwritten.
         let present = present.ok().flatten();
         let present = present.as_ref().or(built_in.as_ref());
@@ -224,10 +227,10 @@ async fn store(
         if is_upgrading && Policy::parse(&kept.text).is_ok_and(|policy| policy.has_unsupported_grants()) {
             return Err(OperationError::NeedsUpgrade);
         }
-        Ok(Some(Stored::from(kept)))
+        Ok(Some(StoredPolicy::from(kept)))
     };
     operations
-        .change_record::<Stored>(&call.caller, home, name, &change, call.deadline())
+        .change_record::<StoredPolicy>(&call.caller, home, name, &change, call.deadline())
         .await
 }
 
@@ -236,8 +239,8 @@ pub(super) fn cleaned(name: &str) -> String {
     name.to_lowercase().trim().to_owned()
 }
 
-fn name_to_write(said: &str, warnings: &mut Vec<String>) -> Result<String, Refusal> {
-    let name = cleaned(said);
+fn name_to_write(supplied: &str, warnings: &mut Vec<String>) -> Result<String, Refusal> {
+    let name = cleaned(supplied);
     if name.is_empty() {
         return Err(invalid("policy name must be provided in the URL"));
     }
@@ -249,7 +252,7 @@ fn name_to_write(said: &str, warnings: &mut Vec<String>) -> Result<String, Refus
     if matches!(name.as_str(), ROOT | RESPONSE_WRAPPING) {
         return Err(invalid(format!("cannot update {name:?} policy")));
     }
-    if name != said {
+    if name != supplied {
         warnings.push(format!("policy name was converted to {name}"));
     }
     Ok(name)
@@ -257,7 +260,7 @@ fn name_to_write(said: &str, warnings: &mut Vec<String>) -> Result<String, Refus
 
 /// A policy as a read returns it.
 #[derive(Serialize)]
-struct Shown<'a> {
+struct PolicyView<'a> {
     allow_slashes_in_identity_templates: bool,
     allow_wildcards_in_identity_templates: bool,
     cas_required: bool,
@@ -273,8 +276,8 @@ struct Shown<'a> {
     version: i64,
 }
 
-impl<'a> Shown<'a> {
-    fn new(name: &'a str, kept: &'a Kept, route: Route) -> Self {
+impl<'a> PolicyView<'a> {
+    fn new(name: &'a str, kept: &'a PolicyFields, route: PolicyRoute) -> Self {
         let text = kept.text.as_str();
         Self {
             allow_slashes_in_identity_templates: kept.allows_slashes,
@@ -283,8 +286,8 @@ impl<'a> Shown<'a> {
             expiration: kept.expires_ms.map(times::time),
             modified: kept.modified_ms.map(times::time),
             name,
-            policy: (route == Route::Present).then_some(text),
-            rules: (route == Route::Former).then_some(text),
+            policy: (route == PolicyRoute::Current).then_some(text),
+            rules: (route == PolicyRoute::Legacy).then_some(text),
             version: kept.version,
         }
     }

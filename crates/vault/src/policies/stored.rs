@@ -27,7 +27,7 @@ pub(super) const RESPONSE_WRAPPING: &str = "response-wrapping";
 
 /// The stored fields of a policy. Fields added later need a default.
 #[derive(Clone, Default, Serialize, Deserialize)]
-pub(super) struct Kept {
+pub(super) struct PolicyFields {
     pub(super) text: String,
     /// The number of writes.
     pub(super) version: i64,
@@ -42,16 +42,16 @@ pub(super) struct Kept {
 }
 
 /// A stored or built-in policy, with its parsed form.
-pub(super) struct Stored {
+pub(super) struct StoredPolicy {
     /// Unique in this process. It identifies this version of the policy in cache keys.
     pub(super) instance: u64,
-    kept: Kept,
+    kept: PolicyFields,
     /// Parsed on first use. It holds `None` if only a newer release can parse the text.
     policy: OnceLock<Option<Policy>>,
 }
 
-impl From<Kept> for Stored {
-    fn from(kept: Kept) -> Self {
+impl From<PolicyFields> for StoredPolicy {
+    fn from(kept: PolicyFields) -> Self {
         static NEXT_INSTANCE: AtomicU64 = AtomicU64::new(0);
         Self {
             instance: NEXT_INSTANCE.fetch_add(1, Ordering::Relaxed),
@@ -61,7 +61,7 @@ impl From<Kept> for Stored {
     }
 }
 
-impl Record for Stored {
+impl Record for StoredPolicy {
     const KIND: &'static str = "vault policy";
 
     fn write(&self) -> Zeroizing<Vec<u8>> {
@@ -69,12 +69,12 @@ impl Record for Stored {
     }
 
     fn read(bytes: &[u8]) -> Option<Self> {
-        serde_json::from_slice::<Kept>(bytes).ok().map(Self::from)
+        serde_json::from_slice::<PolicyFields>(bytes).ok().map(Self::from)
     }
 }
 
-impl Stored {
-    pub(super) fn kept(&self) -> &Kept {
+impl StoredPolicy {
+    pub(super) fn kept(&self) -> &PolicyFields {
         &self.kept
     }
 
@@ -94,19 +94,19 @@ impl Stored {
 }
 
 /// Returns the built-in policy of this name, if any.
-pub(super) fn built_in(name: &str) -> Option<Arc<Stored>> {
-    static DEFAULT_POLICY: OnceLock<Arc<Stored>> = OnceLock::new();
-    static RESPONSE_WRAPPING_POLICY: OnceLock<Arc<Stored>> = OnceLock::new();
+pub(super) fn built_in(name: &str) -> Option<Arc<StoredPolicy>> {
+    static DEFAULT_POLICY: OnceLock<Arc<StoredPolicy>> = OnceLock::new();
+    static RESPONSE_WRAPPING_POLICY: OnceLock<Arc<StoredPolicy>> = OnceLock::new();
     let (policy, text) = match name {
         DEFAULT => (&DEFAULT_POLICY, policy::DEFAULT),
         RESPONSE_WRAPPING => (&RESPONSE_WRAPPING_POLICY, policy::RESPONSE_WRAPPING),
         _ => return None,
     };
     let make = || {
-        let kept = Kept {
+        let kept = PolicyFields {
             text: text.to_owned(),
             version: 1,
-            ..Kept::default()
+            ..PolicyFields::default()
         };
         Arc::new(kept.into())
     };
@@ -118,13 +118,17 @@ pub(super) fn find(
     records: &Records,
     name: &str,
     now_ms: u64,
-) -> Result<Option<Arc<Stored>>, OperationError> {
-    Ok(in_force(records.get::<Stored>(name)?, name, now_ms))
+) -> Result<Option<Arc<StoredPolicy>>, OperationError> {
+    Ok(effective(records.get::<StoredPolicy>(name)?, name, now_ms))
 }
 
 /// The policy in effect for a name: the stored one until it expires, and otherwise the built-in one.
-pub(super) fn in_force(stored: Option<Arc<Stored>>, name: &str, now_ms: u64) -> Option<Arc<Stored>> {
-    let lives = |stored: &Arc<Stored>| {
+pub(super) fn effective(
+    stored: Option<Arc<StoredPolicy>>,
+    name: &str,
+    now_ms: u64,
+) -> Option<Arc<StoredPolicy>> {
+    let lives = |stored: &Arc<StoredPolicy>| {
         stored
             .kept
             .expires_ms
@@ -135,7 +139,7 @@ pub(super) fn in_force(stored: Option<Arc<Stored>>, name: &str, now_ms: u64) -> 
 
 /// The sorted names of all policies that can be assigned, except `root`.
 pub(super) fn names(records: &Records, now_ms: u64) -> Vec<String> {
-    let mut names = records.names::<Stored>();
+    let mut names = records.names::<StoredPolicy>();
     names.retain(|name| !matches!(find(records, name, now_ms), Ok(None)));
     if let Err(at) = names.binary_search_by(|name| name.as_str().cmp(DEFAULT)) {
         names.insert(at, DEFAULT.to_owned());

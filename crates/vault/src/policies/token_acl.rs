@@ -1,8 +1,8 @@
 //! Builds and caches a token's ACL from its own policies and those of its entity and groups.
 
 use super::{
-    super::identity::Known,
-    stored::{Stored, find, in_force, present_ms},
+    super::identity::TokenEntity,
+    stored::{StoredPolicy, effective, find, present_ms},
 };
 use conclave_api::Edge;
 use conclave_catalog::registry::{ComputedCache, Records};
@@ -15,7 +15,7 @@ use tokio::time::Instant;
 
 /// Above this many policies, a request has one precondition on all policies instead of one for each of its
 /// own.
-const JUDGED_ONE_BY_ONE_MAX: usize = 32;
+const PRECONDITIONS_MAX: usize = 32;
 /// Estimated memory of one compiled rule, without its path and parameters.
 const RULE_BYTES: usize = 256;
 /// An upper estimate of how much longer a policy's text gets when its templates are filled in.
@@ -33,10 +33,10 @@ pub async fn acl_for_token(
     let (registry, home, now_ms) = (edge.operations.registry(), &namespace.home, present_ms(edge));
     let (mut holder, mut unchanged) = (None, Vec::new());
     if let Some(id) = &token.entity {
-        let known = Known::find(edge, home, id, deadline).await?;
+        let known = TokenEntity::find(edge, home, id, deadline).await?;
         unchanged.push(known.unchanged);
         if by == By::Records {
-            unchanged.push(Known::groups_unchanged(edge, home, deadline).await?);
+            unchanged.push(TokenEntity::groups_unchanged(edge, home, deadline).await?);
         }
         if !known.is_admitted() {
             let nothing = Acl::of([], &Identity::default(), now_ms);
@@ -48,7 +48,7 @@ pub async fn acl_for_token(
     let holder_version = match &holder {
         Some(holder) => Some(HolderVersion {
             entity: holder.unchanged,
-            groups: Known::groups_generation(&records)?,
+            groups: TokenEntity::groups_generation(&records)?,
         }),
         None => None,
     };
@@ -60,12 +60,12 @@ pub async fn acl_for_token(
         now_ms,
     };
     let names = compiler.names(token)?;
-    if by == By::Records && names.len() <= JUDGED_ONE_BY_ONE_MAX {
+    if by == By::Records && names.len() <= PRECONDITIONS_MAX {
         let mut found = Vec::new();
         for name in names.iter() {
-            let seen = registry.look::<Stored>(home, name, deadline).await?;
+            let seen = registry.look::<StoredPolicy>(home, name, deadline).await?;
             unchanged.push(seen.unchanged);
-            found.extend(in_force(seen.record, name, now_ms));
+            found.extend(effective(seen.record, name, now_ms));
         }
         return Ok((compiler.acl(&found)?, unchanged));
     }
@@ -80,7 +80,7 @@ struct Compiler<'a> {
     cache: &'a ComputedCache,
     records: &'a Records,
     namespace: &'a Namespace,
-    holder: Option<(&'a Known, HolderVersion)>,
+    holder: Option<(&'a TokenEntity, HolderVersion)>,
     now_ms: u64,
 }
 
@@ -129,7 +129,7 @@ impl Compiler<'_> {
 
     /// The cache key names the policies that exist, so tokens that differ only in unknown names share an ACL, and
     /// writing another policy does not invalidate it.
-    fn acl(&self, policies: &[Arc<Stored>]) -> Result<Arc<Acl>, OperationError> {
+    fn acl(&self, policies: &[Arc<StoredPolicy>]) -> Result<Arc<Acl>, OperationError> {
         let instances: Vec<u64> = policies.iter().map(|policy| policy.instance).collect();
         let key = format!("acl {:?} {instances:?}", self.namespace.path.as_str());
         let mut compiled = self.cached(&key, policies, None)?;
@@ -142,8 +142,8 @@ impl Compiler<'_> {
     fn cached(
         &self,
         key: &str,
-        policies: &[Arc<Stored>],
-        holder: Option<(&Known, HolderVersion)>,
+        policies: &[Arc<StoredPolicy>],
+        holder: Option<(&TokenEntity, HolderVersion)>,
     ) -> Result<Arc<CompiledPolicies>, OperationError> {
         let version = holder.map(|(_, version)| version);
         let is_current = |compiled: &CompiledPolicies| {

@@ -7,7 +7,7 @@ use super::{
         routes::{Field, Kind, field},
     },
     invalid,
-    stored::{Kept, now_ms},
+    stored::{PolicyFields, now_ms},
 };
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use conclave_service::operations::OperationError;
@@ -66,10 +66,10 @@ const ALLOWS_SLASHES: &str = "allow_slashes_in_identity_templates";
 const ALLOWS_WILDCARDS: &str = "allow_wildcards_in_identity_templates";
 
 /// The `cas` value that requires that the policy does not exist.
-const NONE_YET: i64 = -1;
+const CAS_ABSENT: i64 = -1;
 
 /// A request to write or patch a policy. `None` means that a field is not set.
-pub(super) struct Wanted {
+pub(super) struct PolicyWrite {
     text: Option<String>,
     cas: Option<i64>,
     cas_required: Option<bool>,
@@ -78,7 +78,7 @@ pub(super) struct Wanted {
     expires_ms: Option<u64>,
 }
 
-impl Wanted {
+impl PolicyWrite {
     /// Parses the other fields, and checks that `text` is a valid policy.
     pub(super) fn read(fields: &Fields, text: Option<Zeroizing<String>>) -> Result<Self, Refusal> {
         let text = text.map(|text| plain(&text)).transpose()?;
@@ -96,8 +96,11 @@ impl Wanted {
     }
 
     /// Replaces the policy. Fields that are not set get their defaults.
-    pub(super) fn made(&self, present: Option<&Kept>) -> Result<Kept, OperationError> {
-        let kept = self.said_of(&Kept::default(), present.map_or(0, |present| present.version));
+    pub(super) fn made(&self, present: Option<&PolicyFields>) -> Result<PolicyFields, OperationError> {
+        let kept = self.said_of(
+            &PolicyFields::default(),
+            present.map_or(0, |present| present.version),
+        );
         let is_required = kept.cas_required || present.is_some_and(|present| present.cas_required);
         match self.cas {
             None if is_required => Err(OperationError::CheckAndSetRequired),
@@ -107,15 +110,15 @@ impl Wanted {
     }
 
     /// Patches the policy. Fields that are not set keep their values.
-    pub(super) fn patched(&self, present: &Kept) -> Result<Kept, OperationError> {
+    pub(super) fn patched(&self, present: &PolicyFields) -> Result<PolicyFields, OperationError> {
         if let Some(cas) = self.cas {
             self.check(cas, Some(present))?;
         }
         Ok(self.said_of(present, present.version))
     }
 
-    fn said_of(&self, before: &Kept, version: i64) -> Kept {
-        Kept {
+    fn said_of(&self, before: &PolicyFields, version: i64) -> PolicyFields {
+        PolicyFields {
             text: self.text.clone().unwrap_or_else(|| before.text.clone()),
             version: version.saturating_add(1),
             cas_required: self.cas_required.unwrap_or(before.cas_required),
@@ -126,10 +129,10 @@ impl Wanted {
         }
     }
 
-    fn check(&self, cas: i64, present: Option<&Kept>) -> Result<(), OperationError> {
+    fn check(&self, cas: i64, present: Option<&PolicyFields>) -> Result<(), OperationError> {
         match present {
-            None if cas == NONE_YET => Ok(()),
-            Some(_) if cas == NONE_YET => Err(OperationError::Invalid(
+            None if cas == CAS_ABSENT => Ok(()),
+            Some(_) if cas == CAS_ABSENT => Err(OperationError::Invalid(
                 "check-and-set parameter set to -1 on existing entry".to_owned(),
             )),
             present if cas == present.map_or(0, |present| present.version) => Ok(()),
@@ -195,42 +198,42 @@ mod tests {
 
     const TEXT: &str = "path \"secret/data/app\" {\n  capabilities = [\"read\"]\n}\n";
 
-    fn wanted(body: &str) -> Result<Wanted, Refusal> {
+    fn wanted(body: &str) -> Result<PolicyWrite, Refusal> {
         let fields = Fields::read(body.as_bytes())?;
         let text = fields.string("policy")?;
-        Wanted::read(&fields, text)
+        PolicyWrite::read(&fields, text)
     }
 
-    fn made(body: &str, present: Option<&Kept>) -> Result<Kept, OperationError> {
+    fn made(body: &str, present: Option<&PolicyFields>) -> Result<PolicyFields, OperationError> {
         let wanted = wanted(body).unwrap_or_else(|refusal| panic!("{refusal:?}"));
         wanted.made(present)
     }
 
     #[test]
     fn a_text_is_kept_as_it_came_or_as_base64_says() {
-        let said = serde_json::json!({ "policy": TEXT }).to_string();
-        assert_eq!(made(&said, None).unwrap().text, TEXT);
-        let said = serde_json::json!({ "policy": STANDARD.encode(TEXT) }).to_string();
-        assert_eq!(made(&said, None).unwrap().text, TEXT);
+        let supplied = serde_json::json!({ "policy": TEXT }).to_string();
+        assert_eq!(made(&supplied, None).unwrap().text, TEXT);
+        let supplied = serde_json::json!({ "policy": STANDARD.encode(TEXT) }).to_string();
+        assert_eq!(made(&supplied, None).unwrap().text, TEXT);
     }
 
     #[test]
     fn a_faulty_text_is_refused_with_its_place() {
         let refused = wanted(r#"{"policy":"path \"a\" {\n  capabilities = [\"fly\"]\n}"}"#);
-        let Err(Refusal::Operation(OperationError::Invalid(said))) = refused else {
+        let Err(Refusal::Operation(OperationError::Invalid(supplied))) = refused else {
             panic!("it is no policy");
         };
         assert!(
-            said.starts_with("failed to parse policy: line 2, column "),
-            "{said}"
+            supplied.starts_with("failed to parse policy: line 2, column "),
+            "{supplied}"
         );
     }
 
     #[test]
     fn check_and_set_names_the_version_that_is_there() {
-        let present = Kept {
+        let present = PolicyFields {
             version: 3,
-            ..Kept::default()
+            ..PolicyFields::default()
         };
         for (cas, present, is_allowed) in [
             (-1, None, true),
@@ -244,7 +247,7 @@ mod tests {
             assert_eq!(made.is_ok(), is_allowed, "{cas}");
         }
         assert_eq!(made("{}", Some(&present)).unwrap().version, 4);
-        let strict = Kept {
+        let strict = PolicyFields {
             cas_required: true,
             ..present
         };

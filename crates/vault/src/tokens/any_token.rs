@@ -4,7 +4,7 @@
 use super::super::{
     address::Address,
     errors::Refusal,
-    wrapping::{self, Wrapped},
+    wrapping::{self, WrappedResponse},
 };
 use conclave_api::Edge;
 use conclave_service::{
@@ -14,7 +14,7 @@ use conclave_service::{
 
 pub enum AnyToken {
     Service(Lease<Token>),
-    Wrapping(Lease<Wrapped>),
+    Wrapping(Lease<WrappedResponse>),
 }
 
 impl AnyToken {

@@ -3,7 +3,7 @@
 
 use super::{
     MountTtls,
-    new_token::{self, FIELDS, Way, new_token},
+    new_token::{self, FIELDS, TokenOrigin, new_token},
     role::TokenRole,
     roles,
     views::{Auth, identity_policies},
@@ -14,7 +14,7 @@ use crate::{
     envelope,
     errors::{Refusal, invalid},
     fields::Fields,
-    identity::{self, Met},
+    identity::{self, LoginAlias},
     logins::login_preconditions,
     paths::Rest,
     policies as registered,
@@ -26,15 +26,15 @@ use conclave_service::leases::{Role, Subgroup};
 use std::collections::BTreeMap;
 
 pub(crate) async fn child(call: Call, body: Body) -> Result<Answer, Refusal> {
-    create(&call, &body, Way::of(&call.address)).await
+    create(&call, &body, TokenOrigin::of(&call.address)).await
 }
 
 pub(crate) async fn orphan(call: Call, body: Body) -> Result<Answer, Refusal> {
-    let way = Way {
+    let origin = TokenOrigin {
         is_orphan: true,
-        ..Way::of(&call.address)
+        ..TokenOrigin::of(&call.address)
     };
-    create(&call, &body, way).await
+    create(&call, &body, origin).await
 }
 
 pub(crate) async fn by_role(call: Call, name: Rest, body: Body) -> Result<Answer, Refusal> {
@@ -45,34 +45,34 @@ pub(crate) async fn by_role(call: Call, name: Rest, body: Body) -> Result<Answer
     let role = role
         .ok_or_else(|| invalid(format!("unknown role {}", name.as_str())))?
         .record;
-    let mut way = Way::of(&call.address);
-    way.is_orphan = role.are_orphans;
+    let mut origin = TokenOrigin::of(&call.address);
+    origin.is_orphan = role.are_orphans;
     if !role.path_suffix.is_empty() {
-        way.path = format!("{}/{}", way.path, role.path_suffix);
+        origin.path = format!("{}/{}", origin.path, role.path_suffix);
     }
     let kept = Role {
         method: call.address.mounted.mount.engine.name().to_owned(),
         accessor: call.address.mounted.mount.accessor.clone(),
         name: name.as_str().to_owned(),
     };
-    way.role = Some((kept, role));
-    create(&call, &body, way).await
+    origin.role = Some((kept, role));
+    create(&call, &body, origin).await
 }
 
-async fn create(call: &Call, body: &Body, way: Way) -> Result<Answer, Refusal> {
+async fn create(call: &Call, body: &Body, origin: TokenOrigin) -> Result<Answer, Refusal> {
     let (edge, caller, address, bearer) = (&*call.edge, &call.caller, &call.address, &call.bearer);
     let (mount_ttls, _) = MountTtls::current(edge, &address.namespace, None).await?;
-    let way = Way {
+    let origin = TokenOrigin {
         mount_ttls,
-        comes_from_above: bearer.namespace.home != *address.home(),
-        ..way
+        is_from_ancestor: bearer.namespace.home != *address.home(),
+        ..origin
     };
     let fields = Fields::read(body)?;
     let (home, deadline) = (address.home(), edge.deadline());
-    let alias = new_token::alias(&fields, way.role.as_ref().map(|(_, role)| &**role))?;
-    let (mut new, mut warnings) = new_token(&fields, bearer, way)?;
+    let alias = new_token::alias(&fields, origin.role.as_ref().map(|(_, role)| &**role))?;
+    let (mut new, mut warnings) = new_token(&fields, bearer, origin)?;
     if let Some(alias) = alias {
-        let met = Met {
+        let met = LoginAlias {
             mount_accessor: &address.mounted.mount.accessor,
             name: &alias,
             metadata: &BTreeMap::new(),

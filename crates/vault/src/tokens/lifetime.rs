@@ -5,7 +5,7 @@ use std::time::Duration;
 
 /// The settings that determine a token's lifetime. Zero means unset.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
-pub struct Terms {
+pub struct TtlSettings {
     pub(crate) ttl: Duration,
     /// The TTL of a periodic token after each renewal. It can be renewed indefinitely.
     pub(crate) period: Duration,
@@ -29,9 +29,9 @@ pub(crate) struct Lifetime {
 
 /// The token has reached its maximum TTL and cannot be renewed.
 #[derive(PartialEq, Eq, Debug)]
-pub(super) struct PastMax;
+pub(super) struct MaxTtlError;
 
-impl Terms {
+impl TtlSettings {
     /// The lifetime of a new token. Only a root token can have no expiry.
     pub(crate) fn of_new(&self, is_root: bool) -> Lifetime {
         let has_no_end = is_root && self.ttl.is_zero() && self.period.is_zero();
@@ -53,10 +53,10 @@ impl Terms {
     }
 
     /// The lifetime after a renewal at this `age`. `increment` is the requested TTL.
-    pub(super) fn renewed(&self, increment: Duration, age: Duration) -> Result<Lifetime, PastMax> {
+    pub(super) fn renewed(&self, increment: Duration, age: Duration) -> Result<Lifetime, MaxTtlError> {
         let wanted = if increment.is_zero() { self.ttl } else { increment };
         let mut warnings = Vec::new();
-        let ttl = self.within(wanted, age, &mut warnings).ok_or(PastMax)?;
+        let ttl = self.within(wanted, age, &mut warnings).ok_or(MaxTtlError)?;
         Ok(Lifetime {
             ttl: Some(ttl),
             last: self.last(),
@@ -74,10 +74,10 @@ impl Terms {
 
     /// The effective maximum TTL: the lowest of the limits that are set.
     pub fn max(&self) -> Duration {
-        let said = [self.explicit_max, self.max]
+        let supplied = [self.explicit_max, self.max]
             .into_iter()
             .filter(|max| !max.is_zero());
-        said.fold(self.mount.max, Duration::min)
+        supplied.fold(self.mount.max, Duration::min)
     }
 
     /// Caps a requested TTL. Returns `None` if no time is left.
@@ -92,8 +92,8 @@ impl Terms {
             if ttl > max {
                 warnings.push(format!(
                     "period of {:?} exceeded the effective max_ttl of {:?}; period value is capped accordingly",
-                    said(ttl),
-                    said(max)
+                    short_duration(ttl),
+                    short_duration(max)
                 ));
                 ttl = max;
             }
@@ -105,8 +105,8 @@ impl Terms {
         if ttl > left {
             warnings.push(format!(
                 "TTL of {:?} exceeded the effective max_ttl of {:?}; TTL value is capped accordingly",
-                said(ttl),
-                said(left)
+                short_duration(ttl),
+                short_duration(left)
             ));
         }
         Some(ttl.min(left))
@@ -114,7 +114,7 @@ impl Terms {
 }
 
 /// Formats a duration without trailing zero units: `768h`, `1m30s`.
-fn said(duration: Duration) -> String {
+fn short_duration(duration: Duration) -> String {
     let mut text = times::written(duration);
     if text.ends_with("m0s") {
         text.truncate(text.len() - 2);
@@ -130,12 +130,12 @@ mod tests {
         Duration::from_secs(hours * 3_600)
     }
 
-    fn terms(ttl: u64, period: u64, explicit_max: u64) -> Terms {
-        Terms {
+    fn terms(ttl: u64, period: u64, explicit_max: u64) -> TtlSettings {
+        TtlSettings {
             ttl: hours(ttl),
             period: hours(period),
             explicit_max: hours(explicit_max),
-            ..Terms::default()
+            ..TtlSettings::default()
         }
     }
 
@@ -171,7 +171,7 @@ mod tests {
 
     #[test]
     fn what_a_role_allows_holds_too() {
-        let terms = |ttl, period, max| Terms {
+        let terms = |ttl, period, max| TtlSettings {
             max: hours(max),
             ..terms(ttl, period, 0)
         };
@@ -185,7 +185,7 @@ mod tests {
             let got = (lifetime.ttl, lifetime.last, lifetime.warnings.len());
             assert_eq!(got, (Some(hours(ttl)), last.map(hours), warnings), "{terms:?}");
         }
-        assert_eq!(terms(2, 0, 4).renewed(Duration::ZERO, hours(4)), Err(PastMax));
+        assert_eq!(terms(2, 0, 4).renewed(Duration::ZERO, hours(4)), Err(MaxTtlError));
     }
 
     #[test]
@@ -200,7 +200,7 @@ mod tests {
             ((768, 8_760), (9_999, 0), 0, (8_760, Some(8_760))),
             ((768, 8_760), (0, 8_760), 0, (8_760, None)),
         ] {
-            let terms = Terms {
+            let terms = TtlSettings {
                 max: hours(role_max),
                 mount: MountTtls {
                     default: hours(default),
@@ -216,14 +216,14 @@ mod tests {
 
     #[test]
     fn renewals_end_at_the_maximum() {
-        let renewed = |terms: Terms, increment, age| {
+        let renewed = |terms: TtlSettings, increment, age| {
             let renewed = terms.renewed(hours(increment), hours(age));
             renewed.map(|lifetime| (lifetime.ttl.unwrap().as_secs() / 3_600, lifetime.warnings.len()))
         };
         assert_eq!(renewed(terms(2, 0, 0), 0, 1), Ok((2, 0)));
         assert_eq!(renewed(terms(2, 0, 0), 5, 1), Ok((5, 0)));
         assert_eq!(renewed(terms(2, 0, 0), 5, 766), Ok((2, 1)));
-        assert_eq!(renewed(terms(2, 0, 0), 5, 768), Err(PastMax));
+        assert_eq!(renewed(terms(2, 0, 0), 5, 768), Err(MaxTtlError));
         assert_eq!(renewed(terms(2, 0, 4), 5, 1), Ok((3, 1)));
         // The increment does not change a period.
         assert_eq!(renewed(terms(0, 24, 0), 5, 9_000), Ok((24, 0)));
@@ -240,7 +240,7 @@ mod tests {
             (3_660, "1h1m"),
             (36_000, "10h"),
         ] {
-            assert_eq!(said(Duration::from_secs(seconds)), text);
+            assert_eq!(short_duration(Duration::from_secs(seconds)), text);
         }
     }
 }

@@ -14,7 +14,7 @@ use super::{
     },
     AnyToken,
     named::{named, required},
-    views::{Shown, identity_policies},
+    views::{TokenView, identity_policies},
 };
 use conclave_api::Answer;
 use conclave_service::{
@@ -58,7 +58,7 @@ async fn look_up(
         return own(call, headers).await;
     };
     let (edge, caller, address) = (&call.edge, &call.caller, &call.address);
-    if authenticate::is_of_development(edge, &call.arrival, &token) {
+    if authenticate::is_dev_root_token(edge, &call.arrival, &token) {
         return show(&call, None, &Namespace::root(), &token).await;
     }
     let found = AnyToken::find(edge, address, By::Bearer(token.as_bytes())).await?;
@@ -116,7 +116,7 @@ pub(crate) async fn accessors(call: Call) -> Result<Answer, Refusal> {
     if page.has_more && requested.is_none() {
         return Err(listing::too_many());
     }
-    listing::answer_as_they_are(&call, page.handles)
+    listing::answer_in_order(&call, page.handles)
 }
 
 /// Does nothing, because expired tokens are removed automatically.
@@ -134,9 +134,9 @@ async fn show(
     id: &str,
 ) -> Result<Answer, Refusal> {
     let Some(token) = token else {
-        return Ok(envelope::answer(&call.caller, &Shown::of_development(id)));
+        return Ok(envelope::answer(&call.caller, &TokenView::of_development(id)));
     };
     let of_identity = identity_policies(&call.edge, &namespace.home, &token.content).await?;
-    let shown = Shown::new(token, namespace, id, &of_identity);
+    let shown = TokenView::new(token, namespace, id, &of_identity);
     Ok(envelope::answer(&call.caller, &shown))
 }

@@ -27,7 +27,7 @@ mod roles;
 mod views;
 
 pub use any_token::{AnyToken, revoke_lease};
-pub use lifetime::Terms;
+pub use lifetime::TtlSettings;
 pub use mount_ttls::{MAX as MAX_TTL, MountTtls};
 pub(super) use policies::cleaned as cleaned_policies;
 pub(super) use views::{Auth, identity_policies};
@@ -66,7 +66,7 @@ fn routes() -> Vec<(&'static str, At)> {
     let accessors = || {
         At::new("The accessors of all tokens.")
             .list(List, lookup::accessors)
-            .on(routes::Terms::WANTS_SUDO)
+            .with_options(routes::RouteOptions::REQUIRES_SUDO)
     };
     vec![
         (
@@ -96,7 +96,9 @@ fn routes() -> Vec<(&'static str, At)> {
                 .write(Put, roles::write)
                 .delete(Delete, roles::delete)
                 .fields(&TokenRole::fields())
-                .on(routes::Terms::making(records::is_there::<TokenRole>)),
+                .with_options(routes::RouteOptions::with_existence_check(
+                    records::exists::<TokenRole>,
+                )),
         ),
         (
             "/token/tidy",
@@ -108,7 +110,7 @@ fn routes() -> Vec<(&'static str, At)> {
                 .read(Info, lookup::own)
                 .write(Info, lookup::own)
                 .fields(&[OWN_TOKEN])
-                .on(routes::Terms::UNRECORDED),
+                .with_options(routes::RouteOptions::UNAUDITED),
         ),
         (
             "/token/lookup",
@@ -116,7 +118,7 @@ fn routes() -> Vec<(&'static str, At)> {
                 .read(Info, lookup::by_query)
                 .write(Info, lookup::by_token)
                 .fields(&[TOKEN])
-                .on(routes::Terms::UNRECORDED),
+                .with_options(routes::RouteOptions::UNAUDITED),
         ),
         (
             "/token/lookup-accessor",

@@ -11,7 +11,7 @@ use zeroize::Zeroizing;
 
 /// Reads the token or accessor in a field. An empty one counts as missing.
 pub(super) fn named(fields: &Fields, field: &'static str) -> Result<Option<Zeroizing<String>>, Refusal> {
-    Ok(fields.string(field)?.filter(|said| !said.is_empty()))
+    Ok(fields.string(field)?.filter(|supplied| !supplied.is_empty()))
 }
 
 /// Like [`named`], but fails with the message `missing`.

@@ -9,32 +9,32 @@ use super::{
         routes::{Field, Kind, field},
     },
     MountTtls,
-    lifetime::Terms,
-    policies::{self, Wanted},
-    role::{TokenRole, fits_any},
+    lifetime::TtlSettings,
+    policies::{self, RequestedPolicies},
+    role::{TokenRole, matches_any},
 };
 use conclave_cluster::model::{LeaseId, LeaseRecord};
 use conclave_service::leases::{NewLease, Role, Token};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 /// The maximum total size of a token's metadata.
-const SAID_BYTES_MAX: usize = 16 * 1024;
+const METADATA_BYTES_MAX: usize = 16 * 1024;
 
 /// The route, role and namespace through which a token is created.
 #[derive(Default)]
-pub(super) struct Way {
+pub(super) struct TokenOrigin {
     pub(super) path: String,
     pub(super) is_orphan: bool,
     pub(super) role: Option<(Role, Arc<TokenRole>)>,
     /// The parent lease of orphan tokens.
     pub(super) anchor: Option<LeaseId>,
     /// Whether the creating token is from an ancestor namespace, where policy names mean different policies.
-    pub(super) comes_from_above: bool,
+    pub(super) is_from_ancestor: bool,
     /// The limits of the namespace's token mount.
     pub(super) mount_ttls: MountTtls,
 }
 
-impl Way {
+impl TokenOrigin {
     pub(super) fn of(address: &Address) -> Self {
         Self {
             path: address.path.to_string(),
@@ -96,21 +96,21 @@ pub(super) const FIELDS: [Field; 15] = [
 pub(super) fn new_token(
     fields: &Fields,
     bearer: &Bearer,
-    way: Way,
+    origin: TokenOrigin,
 ) -> Result<(NewLease<Token>, Vec<String>), Refusal> {
-    let maker = bearer.token.as_ref();
-    if maker.is_some_and(|maker| maker.uses_left.is_some()) {
+    let creator = bearer.token.as_ref();
+    if creator.is_some_and(|creator| creator.uses_left.is_some()) {
         // Children would let it make more requests than it has uses.
         return Err(invalid("restricted use token cannot generate child tokens"));
     }
-    let role = way.role.as_ref().map(|(_, role)| &**role);
+    let role = origin.role.as_ref().map(|(_, role)| &**role);
     let batch_warning = role.and_then(|role| role.parameters.token_type_warning());
     refuse_unsupported(fields, batch_warning.is_some())?;
     let needs_sudo = |what: &str| match bearer.has_sudo {
         true => Ok(()),
         false => Err(invalid(format!("root or sudo privileges required to {what}"))),
     };
-    if way.comes_from_above {
+    if origin.is_from_ancestor {
         needs_sudo("directly generate a token in a child namespace")?;
     }
     let no_parent = fields.flag("no_parent")?.unwrap_or(false);
@@ -118,23 +118,23 @@ pub(super) fn new_token(
         needs_sudo("create orphan token")?;
     }
     let (mut terms, mut warnings) = (terms(fields)?, Vec::from_iter(batch_warning));
-    terms.mount = way.mount_ttls;
+    terms.mount = origin.mount_ttls;
     if !terms.period.is_zero() {
         needs_sudo("create periodic token")?;
     }
-    let policies = policies(fields, bearer, role, way.comes_from_above)?;
+    let policies = policies(fields, bearer, role, origin.is_from_ancestor)?;
     if let Some(role) = role {
         limit(&mut terms, role, &mut warnings);
     }
     let lifetime = terms.of_new(policies::is_root(&policies));
     warnings.extend(lifetime.warnings);
-    if lifetime.ttl.is_none() && maker.is_some_and(|maker| maker.content.ttl_ms > 0) {
+    if lifetime.ttl.is_none() && creator.is_some_and(|creator| creator.content.ttl_ms > 0) {
         return Err(invalid(
             "expiring root tokens cannot create non-expiring root tokens",
         ));
     }
-    let is_orphan = way.is_orphan || (no_parent && role.is_none());
-    let parent = maker.filter(|_| !is_orphan);
+    let is_orphan = origin.is_orphan || (no_parent && role.is_none());
+    let parent = creator.filter(|_| !is_orphan);
     if parent.is_some_and(|parent| parent.depth >= LeaseRecord::DEPTH_MAX) {
         return Err(invalid("a token can hang on at most 32 others; make an orphan"));
     }
@@ -145,16 +145,16 @@ pub(super) fn new_token(
         (None, Some(parent)) => parent.content.bound_to.clone(),
         (None, None) => Vec::new(),
     };
-    let (display_name, meta) = said(fields)?;
+    let (display_name, meta) = name_and_metadata(fields)?;
     let ttl_ms = lifetime.ttl.map(ms);
     let is_renewable =
         fields.flag("renewable")?.unwrap_or(true) && role.is_none_or(|role| role.are_renewable);
     let uses = fewer(uses(fields)?, role.map_or(0, |role| role.parameters.num_uses));
-    let parent_id = parent.map(|parent| parent.id).or(way.anchor);
+    let parent_id = parent.map(|parent| parent.id).or(origin.anchor);
     let token = Token {
         policies,
         display_name,
-        path: way.path,
+        path: origin.path,
         meta,
         is_orphan,
         is_renewable: is_renewable && ttl_ms.is_some(),
@@ -162,14 +162,16 @@ pub(super) fn new_token(
         period_ms: ms(terms.period),
         explicit_max_ms: ms(terms.explicit_max),
         entity: parent
-            .filter(|_| !way.comes_from_above)
+            .filter(|_| !origin.is_from_ancestor)
             .and_then(|parent| parent.content.entity.clone()),
         max_ms: ms(terms.max()),
         renewal_ttl_ms: None,
         bound_to,
-        role: way.role.map(|(kept, _)| kept),
+        role: origin.role.map(|(kept, _)| kept),
         // A child shares its creator's rate limits, unless the creator has `sudo`.
-        account: maker.filter(|_| !bearer.has_sudo).map(|maker| maker.account()),
+        account: creator
+            .filter(|_| !bearer.has_sudo)
+            .map(|creator| creator.account()),
     };
     let lease = NewLease {
         parent: parent_id,
@@ -185,30 +187,30 @@ fn policies(
     fields: &Fields,
     bearer: &Bearer,
     role: Option<&TokenRole>,
-    comes_from_above: bool,
+    is_from_ancestor: bool,
 ) -> Result<Vec<String>, Refusal> {
-    let mut wanted = Wanted {
+    let mut wanted = RequestedPolicies {
         policies: fields.strings("policies")?.unwrap_or_default(),
         no_default: fields.flag("no_default_policy")?.unwrap_or(false),
     };
-    let mut makers = bearer.policies();
-    if comes_from_above {
+    let mut creator_policies = bearer.policies();
+    if is_from_ancestor {
         // Policies of another namespace are different policies, even if they have the same names.
-        makers.clear();
+        creator_policies.clear();
         if wanted.policies.is_empty() && !wanted.no_default {
             wanted.policies.push("default".to_owned());
         }
     }
     match role {
-        Some(role) => wanted.given_by_role(role, &makers, bearer.has_sudo),
-        None => wanted.given_by(&makers, bearer.has_sudo),
+        Some(role) => wanted.given_by_role(role, &creator_policies, bearer.has_sudo),
+        None => wanted.given_by(&creator_policies, bearer.has_sudo),
     }
 }
 
 /// Applies the role's period and explicit maximum where they are shorter than the requested ones.
-fn limit(terms: &mut Terms, role: &TokenRole, warnings: &mut Vec<String>) {
+fn limit(terms: &mut TtlSettings, role: &TokenRole, warnings: &mut Vec<String>) {
     let parameters = &role.parameters;
-    for (what, said, by_role) in [
+    for (what, supplied, by_role) in [
         (
             "Explicit max TTL",
             &mut terms.explicit_max,
@@ -220,14 +222,14 @@ fn limit(terms: &mut Terms, role: &TokenRole, warnings: &mut Vec<String>) {
         if by_role.is_zero() {
             continue;
         }
-        if said.is_zero() {
-            *said = by_role;
+        if supplied.is_zero() {
+            *supplied = by_role;
             continue;
         }
-        *said = by_role.min(*said);
+        *supplied = by_role.min(*supplied);
         warnings.push(format!(
             "{what} specified both during creation call and in role; using the lesser value of {} seconds",
-            said.as_secs()
+            supplied.as_secs()
         ));
     }
 }
@@ -246,19 +248,22 @@ pub(super) fn check(fields: &Fields) -> Result<(), Refusal> {
     }
     fields.strings("policies")?;
     fields.string("entity_alias")?;
-    terms(fields).and(uses(fields)).and(said(fields)).map(drop)
+    terms(fields)
+        .and(uses(fields))
+        .and(name_and_metadata(fields))
+        .map(drop)
 }
 
 /// Rejects unsupported fields, which would otherwise be ignored silently.
 fn refuse_unsupported(fields: &Fields, role_wants_batch: bool) -> Result<(), Refusal> {
-    let said = |name| fields.string(name).map(Option::unwrap_or_default);
-    match said("type")?.as_str() {
+    let supplied = |name| fields.string(name).map(Option::unwrap_or_default);
+    match supplied("type")?.as_str() {
         "" | "service" => {}
         "batch" if role_wants_batch => {}
         "batch" => return Err(Refusal::field("type", "there are no batch tokens here")),
         _ => return Err(Refusal::field("type", "invalid 'token_type' value")),
     }
-    if said("id")?.is_empty() {
+    if supplied("id")?.is_empty() {
         Ok(())
     } else {
         Err(Refusal::field("id", "tokens are always random here"))
@@ -274,22 +279,22 @@ pub(super) fn alias(fields: &Fields, role: Option<&TokenRole>) -> Result<Option<
     let refused = |reason: &str| Err(Refusal::field("entity_alias", reason));
     match role {
         None => refused("'entity_alias' is only allowed in combination with token role"),
-        Some(role) if fits_any(&role.entity_aliases, &alias.to_lowercase()) => Ok(Some(alias.to_string())),
+        Some(role) if matches_any(&role.entity_aliases, &alias.to_lowercase()) => Ok(Some(alias.to_string())),
         Some(_) => refused("invalid 'entity_alias' value"),
     }
 }
 
-fn terms(fields: &Fields) -> Result<Terms, Refusal> {
+fn terms(fields: &Fields) -> Result<TtlSettings, Refusal> {
     let ttl = match fields.lifetime("ttl")? {
         // The deprecated name of `ttl`.
         Duration::ZERO => fields.lifetime("lease")?,
         ttl => ttl,
     };
-    Ok(Terms {
+    Ok(TtlSettings {
         ttl,
         period: fields.lifetime("period")?,
         explicit_max: fields.lifetime("explicit_max_ttl")?,
-        ..Terms::default()
+        ..TtlSettings::default()
     })
 }
 
@@ -307,7 +312,7 @@ fn uses(fields: &Fields) -> Result<Option<u32>, Refusal> {
 type Meta = Option<BTreeMap<String, String>>;
 
 /// Parses the display name and the metadata.
-fn said(fields: &Fields) -> Result<(String, Meta), Refusal> {
+fn name_and_metadata(fields: &Fields) -> Result<(String, Meta), Refusal> {
     let name = fields.string("display_name")?.unwrap_or_default();
     let pairs = fields.pairs("meta")?.flatten();
     let meta: Meta = pairs.map(|pairs| {
@@ -317,10 +322,10 @@ fn said(fields: &Fields) -> Result<(String, Meta), Refusal> {
         texts.collect()
     });
     let of_meta = meta.iter().flatten().map(|(key, value)| key.len() + value.len());
-    if of_meta.sum::<usize>() > SAID_BYTES_MAX {
+    if of_meta.sum::<usize>() > METADATA_BYTES_MAX {
         return Err(Refusal::field(
             "meta",
-            format!("it has more than {SAID_BYTES_MAX} bytes"),
+            format!("it has more than {METADATA_BYTES_MAX} bytes"),
         ));
     }
     if name.len() > NAME_BYTES_MAX {
@@ -363,7 +368,7 @@ mod tests {
     fn made(body: &str) -> Result<NewLease<Token>, Refusal> {
         let fields = Fields::read(body.as_bytes())?;
         alias(&fields, None)?;
-        new_token(&fields, &Bearer::of_development(), Way::default()).map(|(new, _)| new)
+        new_token(&fields, &Bearer::of_development(), TokenOrigin::default()).map(|(new, _)| new)
     }
 
     #[test]

@@ -8,7 +8,7 @@ use super::{
 /// The policy that tokens get unless it is turned off.
 const DEFAULT: &str = "default";
 /// Reserved for wrapping tokens.
-const NOT_TO_BE_GIVEN: &str = "response-wrapping";
+const RESERVED_POLICY: &str = "response-wrapping";
 
 /// The maximum number of policies of a token.
 const COUNT_MAX: usize = 256;
@@ -16,13 +16,13 @@ const COUNT_MAX: usize = 256;
 const NAME_BYTES_MAX: usize = 512;
 
 /// The policies that a create request asks for.
-pub(super) struct Wanted {
+pub(super) struct RequestedPolicies {
     /// Empty means the parent's.
     pub(super) policies: Vec<String>,
     pub(super) no_default: bool,
 }
 
-impl Wanted {
+impl RequestedPolicies {
     /// Returns the new token's sorted policies, given the parent's.
     pub(super) fn given_by(self, parent: &[String], has_sudo: bool) -> Result<Vec<String>, Refusal> {
         self.check()?;
@@ -102,7 +102,7 @@ impl Wanted {
 /// Applies the checks that hold for every token.
 fn given(policies: Vec<String>, parent: &[String]) -> Result<Vec<String>, Refusal> {
     let policies = cleaned(policies);
-    if policies.iter().any(|policy| policy == NOT_TO_BE_GIVEN) {
+    if policies.iter().any(|policy| policy == RESERVED_POLICY) {
         return refused("cannot assign policy \"response-wrapping\"");
     }
     if is_root(&policies) && !is_root(parent) {
@@ -144,7 +144,7 @@ mod tests {
     fn given(wanted: &[&str], parent: &[&str], has_sudo: bool, no_default: bool) -> Option<Vec<String>> {
         let owned = |names: &[&str]| names.iter().map(|&name| name.to_owned()).collect::<Vec<_>>();
         let policies = owned(wanted);
-        Wanted { policies, no_default }
+        RequestedPolicies { policies, no_default }
             .given_by(&owned(parent), has_sudo)
             .ok()
     }
@@ -215,7 +215,7 @@ mod tests {
             (&plain, &["c"], false, None),
         ] {
             let policies = owned(wanted);
-            let wanted = Wanted { policies, no_default };
+            let wanted = RequestedPolicies { policies, no_default };
             let given = wanted.given_by_role(role, &owned(&["b", "default"]), false);
             assert_eq!(given.ok(), expected.map(owned));
         }

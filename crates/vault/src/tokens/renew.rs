@@ -1,7 +1,7 @@
 //! The handlers that renew tokens, up to their maximum TTL.
 
 use super::{
-    MountTtls, Terms,
+    MountTtls, TtlSettings,
     named::{find, required},
     views::{Auth, identity_policies},
 };
@@ -65,7 +65,7 @@ async fn renew(
     let home = &namespace.home;
     let accessor = token.content.role.as_ref().map(|role| role.accessor.as_str());
     let (mount, now_ms) = MountTtls::current(edge, namespace, accessor).await?;
-    let terms = Terms {
+    let terms = TtlSettings {
         mount,
         ..current_terms(call, home, &token).await?
     };
@@ -98,14 +98,18 @@ async fn renew(
 }
 
 /// The limits that the token and its role set for a renewal. The role may have changed since the token was created.
-async fn current_terms(call: &Call, home: &NamespacePath, token: &Lease<Token>) -> Result<Terms, Refusal> {
+async fn current_terms(
+    call: &Call,
+    home: &NamespacePath,
+    token: &Lease<Token>,
+) -> Result<TtlSettings, Refusal> {
     let content = &*token.content;
     let mut terms = match &content.role {
-        None => Terms {
+        None => TtlSettings {
             ttl: Duration::from_millis(content.ttl_ms),
             period: Duration::from_millis(content.period_ms),
             explicit_max: Duration::from_millis(content.explicit_max_ms),
-            ..Terms::default()
+            ..TtlSettings::default()
         },
         Some(role) => {
             let renewal = Renewal {

@@ -27,7 +27,7 @@ pub(crate) async fn own(call: Call) -> Result<Answer, Refusal> {
 
 pub(crate) async fn by_token(call: Call, body: Body) -> Result<Answer, Refusal> {
     let token = required(&Fields::read(&body)?, "token", "missing token ID")?;
-    if authenticate::is_of_development(&call.edge, &call.arrival, &token) {
+    if authenticate::is_dev_root_token(&call.edge, &call.arrival, &token) {
         return Err(of_development());
     }
     // Revoking an unknown token succeeds: it is not valid either way.
@@ -55,7 +55,7 @@ pub(crate) async fn alone(call: Call, body: Body) -> Result<Answer, Refusal> {
     if !call.bearer.has_sudo {
         return Err(invalid("root or sudo privileges required to revoke and orphan"));
     }
-    if authenticate::is_of_development(&call.edge, &call.arrival, &token) {
+    if authenticate::is_dev_root_token(&call.edge, &call.arrival, &token) {
         return Err(of_development());
     }
     let found = find(&call.edge, &call.address, By::Bearer(token.as_bytes())).await?;

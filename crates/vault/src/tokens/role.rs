@@ -8,7 +8,7 @@ use super::{
             codec::{Codec, Flag},
             field, setting,
         },
-        logins::{Former, TokenParameters},
+        logins::{DeprecatedField, TokenParameters},
     },
     policies::{cleaned, normalized},
 };
@@ -25,8 +25,8 @@ use zeroize::Zeroizing;
 pub(super) struct TokenRole {
     /// The policies that its tokens may have. If this and `disallowed` are empty, the rules without a role
     /// apply.
-    pub(super) allowed: Named,
-    pub(super) disallowed: Named,
+    pub(super) allowed: PolicySet,
+    pub(super) disallowed: PolicySet,
     /// Lowercase globs for the entity aliases that a request may name.
     pub(super) entity_aliases: Vec<String>,
     pub(super) are_orphans: bool,
@@ -40,32 +40,32 @@ pub(super) struct TokenRole {
 
 /// A set of policies, given by names and globs.
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
-pub(super) struct Named {
+pub(super) struct PolicySet {
     pub(super) names: Vec<String>,
     /// `*` matches any characters.
     pub(super) globs: Vec<String>,
 }
 
-impl Named {
+impl PolicySet {
     pub(super) fn is_empty(&self) -> bool {
         self.names.is_empty() && self.globs.is_empty()
     }
 
     pub(super) fn contains(&self, policy: &str) -> bool {
-        self.names.iter().any(|name| name == policy) || fits_any(&self.globs, policy)
+        self.names.iter().any(|name| name == policy) || matches_any(&self.globs, policy)
     }
 }
 
 /// Whether a text matches one of the globs. `*` matches any characters, anywhere in a glob.
-pub(super) fn fits_any(globs: &[String], text: &str) -> bool {
+pub(super) fn matches_any(globs: &[String], text: &str) -> bool {
     globs.iter().any(|glob| matches_glob(glob, text))
 }
 
 impl Default for TokenRole {
     fn default() -> Self {
         Self {
-            allowed: Named::default(),
-            disallowed: Named::default(),
+            allowed: PolicySet::default(),
+            disallowed: PolicySet::default(),
             entity_aliases: Vec::new(),
             are_orphans: false,
             are_renewable: true,
@@ -152,9 +152,13 @@ const SETTINGS: Table<TokenRole> = Table::new(&[
 ]);
 
 /// The deprecated field names that token roles accept.
-const FORMER: [Former; 3] = [Former::BoundCidrs, Former::ExplicitMaxTtl, Former::Period];
+const DEPRECATED_FIELDS: [DeprecatedField; 3] = [
+    DeprecatedField::BoundCidrs,
+    DeprecatedField::ExplicitMaxTtl,
+    DeprecatedField::Period,
+];
 /// The token settings of auth methods that token roles do not have.
-const NOT_HERE: [&str; 5] = [
+const UNSUPPORTED_FIELDS: [&str; 5] = [
     "alias_metadata",
     "token_max_ttl",
     "token_policies",
@@ -169,8 +173,8 @@ const NAME_BYTES_MAX: usize = 512;
 impl TokenRole {
     /// The request fields.
     pub(super) fn fields() -> Vec<Field> {
-        let of_tokens = TokenParameters::fields(&FORMER).into_iter();
-        let of_tokens = of_tokens.filter(|field| !NOT_HERE.contains(&field.name));
+        let of_tokens = TokenParameters::fields(&DEPRECATED_FIELDS).into_iter();
+        let of_tokens = of_tokens.filter(|field| !UNSUPPORTED_FIELDS.contains(&field.name));
         SETTINGS.fields().into_iter().chain(of_tokens).collect()
     }
 
@@ -181,7 +185,7 @@ impl TokenRole {
             self.is_type_open = !matches!(token_type.as_str(), "service" | "batch");
         }
         let parameters = &mut self.parameters;
-        parameters.update(fields, &FORMER)?;
+        parameters.update(fields, &DEPRECATED_FIELDS)?;
         // Reads do not show these and the write warns that they are ignored, so they must not affect renewals.
         (
             parameters.ttl_ms,
@@ -199,7 +203,7 @@ impl TokenRole {
         shown.retain(|name, value| {
             let is_said = !matches!(*name, "token_bound_cidrs" | "token_num_uses")
                 || (*value != json!([]) && *value != json!(0));
-            is_said && !NOT_HERE.contains(name)
+            is_said && !UNSUPPORTED_FIELDS.contains(name)
         });
         for former in ["explicit_max_ttl", "period"] {
             shown.entry(former).or_insert_with(|| json!(0));
@@ -368,7 +372,7 @@ mod tests {
             ("team-*-admin", "team-a-ro", false),
             ("a", "ab", false),
         ] {
-            assert_eq!(fits_any(&[glob.to_owned()], text), expected, "{glob} {text}");
+            assert_eq!(matches_any(&[glob.to_owned()], text), expected, "{glob} {text}");
         }
     }
 }

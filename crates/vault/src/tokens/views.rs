@@ -32,7 +32,7 @@ pub(crate) async fn identity_policies(
 
 /// A token as a lookup returns it.
 #[derive(Serialize)]
-pub(super) struct Shown<'a> {
+pub(super) struct TokenView<'a> {
     accessor: &'a str,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     bound_cidrs: Vec<String>,
@@ -70,7 +70,7 @@ pub(super) struct Shown<'a> {
     r#type: &'a str,
 }
 
-impl<'a> Shown<'a> {
+impl<'a> TokenView<'a> {
     /// `id` is the token itself. It is empty for a lookup by accessor.
     pub(super) fn new(
         token: &'a Lease<Token>,

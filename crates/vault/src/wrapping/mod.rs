@@ -13,13 +13,13 @@ mod stored;
 mod unwrap;
 mod wrap;
 
-pub(super) use record::Wrapped;
+pub(super) use record::WrappedResponse;
 pub use stored::{describe, find_in, scan};
-pub use wrap::{Wrap, wanted};
+pub use wrap::{Wrap, requested_ttl};
 
 use super::{
     fields::{Field, Kind, field},
-    routes::{At, Terms},
+    routes::{At, RouteOptions},
 };
 use conclave_cluster::model::Action;
 
@@ -39,9 +39,9 @@ pub fn routes() -> Vec<(&'static str, At)> {
                 .read(Info, unwrap::lookup_by_query)
                 .write(Info, unwrap::lookup)
                 .fields(&TOKEN)
-                .on(Terms {
-                    leaves_no_record: true,
-                    ..Terms::LOGIN
+                .with_options(RouteOptions {
+                    is_unaudited: true,
+                    ..RouteOptions::LOGIN
                 }),
         ),
         (
@@ -49,7 +49,7 @@ pub fn routes() -> Vec<(&'static str, At)> {
             At::new("Takes out a wrapped answer, once.")
                 .write(Redeem, unwrap::unwrap)
                 .fields(&TOKEN)
-                .on(Terms::UNWRAP),
+                .with_options(RouteOptions::UNWRAP),
         ),
         (
             "/sys/wrapping/rewrap",

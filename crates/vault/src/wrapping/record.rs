@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 /// A wrapped response, stored as the content of a single-use lease.
 #[derive(Serialize, Deserialize)]
-pub struct Wrapped {
+pub struct WrappedResponse {
     /// The path of the original request.
     pub(super) path: String,
     /// The path of the mount that produced it. Empty if release 96c3294 stored it.
@@ -28,13 +28,13 @@ pub struct Wrapped {
     pub(super) answer: Object,
 }
 
-impl Kept for Wrapped {
+impl Kept for WrappedResponse {
     const KIND: &'static str = "wrapped answer";
     const IS_INDEXED: bool = true;
 }
 
 /// Grouped by mount, and within a mount by the account that the quota applies to.
-impl Indexed for Wrapped {
+impl Indexed for WrappedResponse {
     const IS_SPLIT_BY_SEGMENT: bool = false;
 
     fn path(&self) -> &str {
@@ -46,7 +46,7 @@ impl Indexed for Wrapped {
     }
 }
 
-impl Wrapped {
+impl WrappedResponse {
     /// Wraps the response to a request for `address`.
     pub(super) fn new(address: &Address, ttl_ms: u64, answer: Object) -> Self {
         let secret = secret_in(address, &answer).map(|secret| {

@@ -1,7 +1,7 @@
 //! Finds wrapped responses for administrators. All are stored in the root namespace, and each is a child of its own
 //! namespace's anchor.
 
-use super::record::Wrapped;
+use super::record::WrappedResponse;
 use conclave_api::Edge;
 use conclave_service::{
     leases::{By, Indexed, Lease, PathScan, Token},
@@ -19,11 +19,11 @@ pub async fn find_in(
     edge: &Edge,
     namespace: &Namespace,
     by: By<'_>,
-) -> Result<Option<Lease<Wrapped>>, OperationError> {
+) -> Result<Option<Lease<WrappedResponse>>, OperationError> {
     let root = NamespacePath::root();
     let found = edge
         .leases
-        .find_now::<Wrapped>(&root, by, edge.deadline())
+        .find_now::<WrappedResponse>(&root, by, edge.deadline())
         .await?;
     Ok(found.filter(|found| found.parent == namespace.anchor))
 }
@@ -33,17 +33,17 @@ pub async fn scan<'a>(
     edge: &'a Edge,
     namespace: &Namespace,
     directory: &'a str,
-) -> Result<PathScan<'a, Wrapped>, OperationError> {
+) -> Result<PathScan<'a, WrappedResponse>, OperationError> {
     let root = NamespacePath::root();
     let scan = edge
         .leases
-        .scan::<Wrapped>(&root, directory, edge.deadline())
+        .scan::<WrappedResponse>(&root, directory, edge.deadline())
         .await?;
     Ok(scan.children_of(namespace.anchor))
 }
 
 /// A wrapping token as a token lookup describes it. The response is not part of that.
-pub fn describe(wrapped: &Lease<Wrapped>) -> Lease<Token> {
+pub fn describe(wrapped: &Lease<WrappedResponse>) -> Lease<Token> {
     let token = Token {
         policies: vec![POLICY.to_owned()],
         path: wrapped.content.path().to_owned(),

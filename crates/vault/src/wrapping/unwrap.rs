@@ -2,7 +2,7 @@
 
 use super::{
     PREFIX,
-    record::Wrapped,
+    record::WrappedResponse,
     wrap::{self, IsWrapped},
 };
 use crate::{
@@ -30,7 +30,7 @@ use zeroize::Zeroizing;
 
 /// The response to a lookup.
 #[derive(Serialize)]
-struct Told<'a> {
+struct LookupResponse<'a> {
     creation_path: &'a str,
     creation_time: String,
     creation_ttl: u64,
@@ -56,12 +56,12 @@ pub(super) async fn lookup_by_query(
 
 async fn describe(edge: &Edge, caller: &Caller, token: &[u8]) -> Result<Answer, Refusal> {
     let found = find(edge, caller, token).await?;
-    let told = Told {
+    let payload = LookupResponse {
         creation_path: &found.content.path,
         creation_time: times::time(found.made_ms),
         creation_ttl: found.content.ttl_ms / 1_000,
     };
-    Ok(envelope::answer(caller, &told))
+    Ok(envelope::answer(caller, &payload))
 }
 
 /// Returns the original response and spends the token.
@@ -88,7 +88,7 @@ pub(super) async fn rewrap(call: Call, headers: HeaderMap, body: Body) -> Result
     let found = find(&call.edge, &call.caller, &presented(&headers, &body)?).await?;
     // A requested TTL can only shorten it.
     let mut ttl_ms = found.content.ttl_ms;
-    if let Some(wanted) = wrap::wanted(&headers)? {
+    if let Some(wanted) = wrap::requested_ttl(&headers)? {
         ttl_ms = ttl_ms.min(u64::try_from(wanted.as_millis()).unwrap_or(u64::MAX));
     }
     let (former, handle, parent) = (found.id, found.handle, found.parent);
@@ -104,7 +104,7 @@ pub(super) async fn rewrap(call: Call, headers: HeaderMap, body: Body) -> Result
     let Some(granted) = granted else {
         return Err(refused(&call.edge, &call.caller).await);
     };
-    let mut response = wrap::told(&call.caller, &granted).into_response();
+    let mut response = wrap::wrap_info_response(&call.caller, &granted).into_response();
     response.extensions_mut().insert(IsWrapped);
     Ok(response)
 }
@@ -120,7 +120,7 @@ fn presented(headers: &HeaderMap, body: &Body) -> Result<Zeroizing<Vec<u8>>, Ref
     Ok(Zeroizing::new(token.to_vec()))
 }
 
-async fn find(edge: &Edge, caller: &Caller, token: &[u8]) -> Result<Lease<Wrapped>, Refusal> {
+async fn find(edge: &Edge, caller: &Caller, token: &[u8]) -> Result<Lease<WrappedResponse>, Refusal> {
     let (namespace, deadline) = (NamespacePath::root(), edge.deadline());
     let found = edge
         .leases

@@ -1,9 +1,9 @@
 //! Stores a response and replaces it with a wrapping token.
 
-use super::{PREFIX, record::Wrapped};
+use super::{PREFIX, record::WrappedResponse};
 use crate::{
-    address::{Address, Way},
-    authenticate::Holder,
+    address::{Address, RequestTarget},
+    authenticate::AuthorizedCaller,
     body::Body,
     call::Call,
     envelope,
@@ -37,12 +37,12 @@ const QUOTA: Quota = Quota {
 };
 
 /// Parses the requested wrapping TTL, if any.
-pub fn wanted(headers: &HeaderMap) -> Result<Option<Duration>, Refusal> {
-    let Some(said) = headers.get(HEADER) else {
+pub fn requested_ttl(headers: &HeaderMap) -> Result<Option<Duration>, Refusal> {
+    let Some(supplied) = headers.get(HEADER) else {
         return Ok(None);
     };
     let refuse = |reason: &str| Err(Refusal::field(HEADER, reason));
-    match said.to_str().ok().and_then(times::duration) {
+    match supplied.to_str().ok().and_then(times::duration) {
         None => refuse("it must be a duration like 90s or 12h, or a number of seconds"),
         Some((true, _)) => refuse("requested wrap ttl cannot be negative"),
         // The range of Go's `time.Duration`.
@@ -66,13 +66,13 @@ pub struct Wrap {
 impl Wrap {
     /// Returns `Some` if an admitted request asks for wrapping. Callers without a token could otherwise store
     /// unlimited data, so for them only logins and unwraps are wrapped, for at most the maximum token TTL.
-    pub fn wanted(parts: &Parts, action: Action) -> Result<Option<Self>, Refusal> {
-        let Some(ttl) = wanted(&parts.headers)? else {
+    pub fn for_request(parts: &Parts, action: Action) -> Result<Option<Self>, Refusal> {
+        let Some(ttl) = requested_ttl(&parts.headers)? else {
             return Ok(None);
         };
-        let holder: Option<&Holder> = parts.extensions.get();
-        let address = Address::of(Way::of(&parts.extensions));
-        let Some((Holder(caller), address)) = holder.zip(address) else {
+        let holder: Option<&AuthorizedCaller> = parts.extensions.get();
+        let address = Address::of(RequestTarget::of(&parts.extensions));
+        let Some((AuthorizedCaller(caller), address)) = holder.zip(address) else {
             return Ok(None);
         };
         let is_anybody = caller.principal.kind() == PrincipalKind::Address;
@@ -97,9 +97,9 @@ impl Wrap {
     /// a credential that is then lost.
     pub(crate) async fn check_quota(&self, edge: &Edge) -> Result<(), Refusal> {
         let (root, subgroup) = (NamespacePath::root(), self.subgroup());
-        let check = edge
-            .leases
-            .is_within_quota::<Wrapped>((&root, &subgroup), QUOTA, edge.deadline());
+        let check =
+            edge.leases
+                .is_within_quota::<WrappedResponse>((&root, &subgroup), QUOTA, edge.deadline());
         if self.is_replacement || check.await? {
             return Ok(());
         }
@@ -148,14 +148,14 @@ impl Wrap {
     async fn keep(&self, edge: &Edge, answer: Object) -> Result<Answer, Refusal> {
         let ttl_ms = u64::try_from(self.ttl.as_millis()).unwrap_or(u64::MAX);
         let bytes = answer.as_str().len();
-        let wrapped = Wrapped::new(&self.address, ttl_ms, answer);
+        let wrapped = WrappedResponse::new(&self.address, ttl_ms, answer);
         let new = new(self.address.namespace.anchor, ttl_ms, wrapped);
         let (root, subgroup, names) = (NamespacePath::root(), self.subgroup(), Names::random(PREFIX));
         let (leases, place) = (&edge.leases, (&root, &subgroup));
         let granted = leases.grant_indexed(&self.caller, Action::Grant, place, names, new, edge.deadline());
         let granted = granted.await?;
-        leases.charge_quota::<Wrapped>(&granted.lease.handle, bytes);
-        Ok(told(&self.caller, &granted))
+        leases.charge_quota::<WrappedResponse>(&granted.lease.handle, bytes);
+        Ok(wrap_info_response(&self.caller, &granted))
     }
 }
 
@@ -167,7 +167,11 @@ pub(super) struct IsWrapped;
 const LEVELS: usize = 3;
 
 /// A single-use lease. `parent` is the namespace's anchor, so deleting the namespace revokes it.
-pub(super) fn new(parent: Option<LeaseId>, ttl_ms: u64, content: Wrapped) -> NewLease<Wrapped> {
+pub(super) fn new(
+    parent: Option<LeaseId>,
+    ttl_ms: u64,
+    content: WrappedResponse,
+) -> NewLease<WrappedResponse> {
     NewLease {
         parent,
         lifetime_ms: Some(ttl_ms),
@@ -178,7 +182,7 @@ pub(super) fn new(parent: Option<LeaseId>, ttl_ms: u64, content: Wrapped) -> New
 }
 
 /// The response that carries the wrapping token.
-pub(super) fn told(caller: &Caller, granted: &Granted<Wrapped>) -> Answer {
+pub(super) fn wrap_info_response(caller: &Caller, granted: &Granted<WrappedResponse>) -> Answer {
     let (lease, wrapped) = (&granted.lease, &granted.lease.content);
     let left_ms = lease.ends_ms.unwrap_or(u64::MAX).saturating_sub(lease.made_ms);
     envelope::of_wrapped(
@@ -196,11 +200,11 @@ pub(super) fn told(caller: &Caller, granted: &Granted<Wrapped>) -> Answer {
 
 /// `sys/wrapping/wrap`: echoes the body so that it is wrapped.
 pub(super) async fn given(call: Call, headers: HeaderMap, body: Body) -> Result<Answer, Refusal> {
-    if wanted(&headers)?.is_none() {
+    if requested_ttl(&headers)?.is_none() {
         return Err(invalid("endpoint requires response wrapping to be used"));
     }
     let object = body.to_object()?.unwrap_or_else(|| fields::empty_object().into());
-    Ok(envelope::answer(&call.caller, &envelope::AsItIs::new(&object)))
+    Ok(envelope::answer(&call.caller, &envelope::RawObject::new(&object)))
 }
 
 fn damaged(what: &str) -> Refusal {
@@ -213,20 +217,24 @@ mod tests {
 
     #[test]
     fn how_long_is_said_as_everywhere() {
-        let wanted = |said: &str| {
+        let parse = |supplied: &str| {
             let mut headers = HeaderMap::new();
-            headers.insert(HEADER, said.parse().unwrap());
-            wanted(&headers).ok()
+            headers.insert(HEADER, supplied.parse().unwrap());
+            requested_ttl(&headers).ok()
         };
-        for (said, seconds) in [("60", 60), ("5m", 300), ("1h30m", 5_400), ("30d", 2_592_000)] {
-            assert_eq!(wanted(said), Some(Some(Duration::from_secs(seconds))), "{said}");
+        for (supplied, seconds) in [("60", 60), ("5m", 300), ("1h30m", 5_400), ("30d", 2_592_000)] {
+            assert_eq!(
+                parse(supplied),
+                Some(Some(Duration::from_secs(seconds))),
+                "{supplied}"
+            );
         }
         for nothing in ["", "0", "0s"] {
-            assert_eq!(wanted(nothing), Some(None), "{nothing:?}");
+            assert_eq!(parse(nothing), Some(None), "{nothing:?}");
         }
         for wrong in ["-1", "-5s", "soon", "9999999h"] {
-            assert_eq!(wanted(wrong), None, "{wrong}");
+            assert_eq!(parse(wrong), None, "{wrong}");
         }
-        assert!(matches!(super::wanted(&HeaderMap::new()), Ok(None)));
+        assert!(matches!(super::requested_ttl(&HeaderMap::new()), Ok(None)));
     }
 }

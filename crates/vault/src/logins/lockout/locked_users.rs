@@ -52,7 +52,7 @@ async fn show(call: Call) -> Result<Answer, Refusal> {
         mount_accessors: Vec<Mount<'a>>,
     }
     #[derive(Serialize)]
-    struct Shown<'a> {
+    struct LockedUsers<'a> {
         by_namespace: [Namespace<'a>; 1],
         total: usize,
     }
@@ -102,7 +102,10 @@ async fn show(call: Call) -> Result<Answer, Refusal> {
         counts: total,
         mount_accessors: mounts,
     }];
-    Ok(envelope::answer(&call.caller, &Shown { by_namespace, total }))
+    Ok(envelope::answer(
+        &call.caller,
+        &LockedUsers { by_namespace, total },
+    ))
 }
 
 async fn unlock(call: Call, Path((accessor, alias)): Path<(String, String)>) -> Result<Answer, Refusal> {

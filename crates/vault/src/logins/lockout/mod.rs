@@ -26,9 +26,9 @@ use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 /// The number of failures that locks a name.
-const FAILURES: u32 = 5;
+const FAILURES_MAX: u32 = 5;
 /// The duration of a lockout. The count also expires this long after the last failure.
-const LOCKED_MS: u64 = 15 * 60 * 1_000;
+const LOCKOUT_MS: u64 = 15 * 60 * 1_000;
 
 /// The number of recent failed logins for a name. It is a lease whose handle contains the name.
 #[derive(Serialize, Deserialize)]
@@ -44,7 +44,7 @@ impl Kept for Failures {
 
 impl Failures {
     fn lock_out(&self) -> bool {
-        self.count >= FAILURES
+        self.count >= FAILURES_MAX
     }
 }
 
@@ -54,22 +54,22 @@ fn handle(accessor: &str, alias: &str) -> String {
 }
 
 /// The user name of a login attempt at a mount.
-pub struct Name<'a> {
+pub struct LoginName<'a> {
     address: &'a Address,
     handle: String,
     /// Whether the name is valid. Failures for an invalid name, which may be very long, are not counted.
-    can_be: bool,
+    is_valid: bool,
 }
 
 /// The name is locked after too many failed logins.
-pub struct LockedOut;
+pub struct LockedOutError;
 
-impl<'a> Name<'a> {
+impl<'a> LoginName<'a> {
     pub fn new(address: &'a Address, alias: &str) -> Self {
         Self {
             address,
             handle: handle(&address.mounted.mount.accessor, alias),
-            can_be: super::names::is_name(alias),
+            is_valid: super::names::is_name(alias),
         }
     }
 
@@ -95,13 +95,13 @@ impl<'a> Name<'a> {
         edge: &Edge,
         caller: &Caller,
         deadline: Instant,
-    ) -> Result<Result<(), LockedOut>, OperationError> {
-        if !self.can_be {
+    ) -> Result<Result<(), LockedOutError>, OperationError> {
+        if !self.is_valid {
             return Ok(Ok(()));
         }
         let count = |count| Amended::Says {
             content: Failures { count },
-            lifetime_ms: LOCKED_MS,
+            lifetime_ms: LOCKOUT_MS,
         };
         self.amend(edge, caller, count, deadline).await
     }
@@ -112,7 +112,7 @@ impl<'a> Name<'a> {
         edge: &Edge,
         caller: &Caller,
         deadline: Instant,
-    ) -> Result<Result<(), LockedOut>, OperationError> {
+    ) -> Result<Result<(), LockedOutError>, OperationError> {
         let forget = |count| if count == 1 { Amended::Stays } else { Amended::Ends };
         self.amend(edge, caller, forget, deadline).await
     }
@@ -124,9 +124,9 @@ impl<'a> Name<'a> {
         caller: &Caller,
         next: impl Fn(u32) -> Amended<Failures> + Send + Sync,
         deadline: Instant,
-    ) -> Result<Result<(), LockedOut>, OperationError> {
+    ) -> Result<Result<(), LockedOutError>, OperationError> {
         let change = |present: Option<&Failures>| match present {
-            Some(failures) if failures.lock_out() => (Amended::Stays, Err(LockedOut)),
+            Some(failures) if failures.lock_out() => (Amended::Stays, Err(LockedOutError)),
             present => (next(present.map_or(0, |failures| failures.count) + 1), Ok(())),
         };
         let at = (&*self.handle, self.address.mounted.mount.anchor);

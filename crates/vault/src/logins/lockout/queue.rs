@@ -15,7 +15,7 @@ use tokio::sync::OwnedMutexGuard;
 pub struct Queue(Arc<Shared>);
 
 /// An attempt's turn to return its result. Dropping it lets the next attempt proceed.
-pub struct Place(#[expect(dead_code, reason = "it is held")] OwnedMutexGuard<()>);
+pub struct Turn(#[expect(dead_code, reason = "it is held")] OwnedMutexGuard<()>);
 
 #[derive(Default)]
 struct Shared {
@@ -32,7 +32,7 @@ fn queues() -> MutexGuard<'static, Queues> {
 }
 
 /// Above this many names, unused queues are removed.
-const KEPT: usize = 1_024;
+const QUEUES_MAX: usize = 1_024;
 
 impl Queue {
     pub fn of(name: &str) -> Self {
@@ -40,7 +40,7 @@ impl Queue {
         if let Some(present) = queues.get(name).and_then(Weak::upgrade) {
             return Self(present);
         }
-        if queues.len() >= KEPT {
+        if queues.len() >= QUEUES_MAX {
             queues.retain(|_, queue| queue.strong_count() > 0);
         }
         let new = Arc::<Shared>::default();
@@ -49,8 +49,8 @@ impl Queue {
     }
 
     /// Waits until all earlier attempts have finished.
-    pub async fn place(&self) -> Place {
-        Place(self.0.turn.clone().lock_owned().await)
+    pub async fn place(&self) -> Turn {
+        Turn(self.0.turn.clone().lock_owned().await)
     }
 
     /// Sets whether the name is locked, so that waiting attempts can skip the password check.
