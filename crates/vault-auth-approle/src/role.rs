@@ -393,7 +393,7 @@ mod tests {
     }
 
     #[test]
-    fn each_part_is_said_shown_and_taken_back() {
+    fn each_setting_is_written_read_and_reset() {
         for (path, body, shown) in [
             (
                 "policies",
@@ -455,14 +455,14 @@ mod tests {
     }
 
     #[test]
-    fn a_role_is_never_open_to_all() {
+    fn a_role_needs_a_constraint() {
         assert!(updated(&mut role(), r#"{"bind_secret_id":false}"#).is_err());
         let bound = r#"{"bind_secret_id":false,"secret_id_bound_cidrs":["10.0.0.0/8"]}"#;
         assert!(updated(&mut role(), bound).is_ok());
     }
 
     #[test]
-    fn each_wrong_field_is_named() {
+    fn errors_name_the_invalid_field() {
         for (name, values) in [
             (BIND_SECRET_ID, &["2", "[]"][..]),
             (BOUND_CIDRS, &["\"here\"", "{}"]),

@@ -236,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn it_stays_within_what_its_role_allows() {
+    fn a_secret_id_stays_within_the_role_limits() {
         let body = r#"{"secret_id_num_uses":5,"secret_id_ttl":60,"secret_id_bound_cidrs":["10.0.0.0/8"],
             "token_bound_cidrs":["10.1.0.0/16"]}"#;
         let role = role(body);

@@ -199,7 +199,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn tokens_say_by_which_certificate_they_were_given() {
+    fn token_metadata_identifies_the_certificate() {
         let certificate = certificate();
         let allowed = ["1.2.3.4", "1.2.3.5", "1.2.3.6", "1.2.3.9"].map(str::to_owned);
         let supplied = certificate.metadata("web", &allowed);
@@ -222,7 +222,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn whoever_has_no_common_name_is_known_by_another() {
+    fn the_alias_falls_back_to_a_san() {
         let mut certificate = certificate();
         assert_eq!(certificate.alias().unwrap(), "web-1");
         certificate.common_name.clear();

@@ -280,7 +280,7 @@ mod tests {
     }
 
     #[test]
-    fn a_list_is_about_the_certificates_of_its_authority() {
+    fn a_crl_applies_only_to_its_issuer() {
         let (ours, others) = (authority("ours"), authority("others"));
         let read = List::read(&list(&ours, 300)).unwrap();
         assert_eq!(read.shown(), json!({"serials": {"300": {}}}));

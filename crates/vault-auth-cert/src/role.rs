@@ -479,7 +479,7 @@ mod tests {
     }
 
     #[test]
-    fn a_certificate_has_to_say_what_the_role_wants() {
+    fn a_certificate_must_match_the_role_constraints() {
         for (wanted, fits) in [
             (json!({}), true),
             (json!({"allowed_names": "nobody,*.example"}), true),
@@ -511,7 +511,7 @@ mod tests {
     }
 
     #[test]
-    fn what_lets_nobody_in_is_refused() {
+    fn an_unusable_role_is_rejected() {
         let for_servers = issuer(|params| {
             params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
         });
@@ -544,7 +544,7 @@ mod tests {
     }
 
     #[test]
-    fn a_chain_that_begins_with_a_client_means_that_client_alone() {
+    fn a_chain_starting_with_a_leaf_trusts_only_that_leaf() {
         let authority = issuer(|params| params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained));
         let client = CertificateParams::default()
             .signed_by(&KeyPair::generate().unwrap(), &authority)

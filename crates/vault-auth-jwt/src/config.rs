@@ -513,7 +513,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_come_from_exactly_one_place() {
+    fn exactly_one_key_source_is_required() {
         let issuer = "https://idp.example/realm";
         let client = json!({"oidc_discovery_url": issuer, "oidc_client_id": "a", "oidc_client_secret": "b"});
         let config = made(client).unwrap_or_else(|refusal| panic!("{refusal:?}"));

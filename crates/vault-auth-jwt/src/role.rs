@@ -306,7 +306,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_said_stays_but_for_its_kind() {
+    fn an_update_keeps_omitted_fields_except_the_role_type() {
         let mut role = Role::default();
         let body = json!({
             "role_type": "jwt", "user_claim": "sub", "bound_audiences": "a,b", "expiration_leeway": -1,
@@ -334,7 +334,7 @@ mod tests {
     }
 
     #[test]
-    fn what_could_let_in_anybody_or_nobody_is_refused() {
+    fn unconstrained_and_unusable_roles_are_rejected() {
         let jwt = json!({"role_type": "jwt", "user_claim": "sub", "bound_subject": "ann"});
         assert!(updated(&mut Role::default(), jwt.clone()).is_ok());
         for (name, value) in [

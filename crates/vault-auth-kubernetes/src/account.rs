@@ -68,7 +68,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn both_forms_name_it() {
+    fn projected_and_legacy_tokens_name_the_account() {
         let of = |claims| Account::of(&Claims::new(claims).unwrap());
         let present = json!({"kubernetes.io": {
             "namespace": "team-a", "serviceaccount": {"name": "web", "uid": "u"}, "pod": {"name": "p", "uid": "v"},

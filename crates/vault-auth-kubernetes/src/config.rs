@@ -324,7 +324,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cluster_is_asked_or_its_keys_are_known() {
+    fn a_config_needs_a_host_or_signing_keys() {
         let authority = authority();
         let host = "https://10.0.0.1:6443/";
         let config = made(json!({"kubernetes_host": host, "kubernetes_ca_cert": authority}));

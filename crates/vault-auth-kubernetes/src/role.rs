@@ -204,7 +204,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_role_is_for_somebody() {
+    fn a_role_must_bind_names_and_namespaces() {
         let updated = |body: Value| {
             let mut role = Role::default();
             let fields =

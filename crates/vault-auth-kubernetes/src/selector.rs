@@ -53,7 +53,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn labels_are_written_in_two_ways() {
+    fn selectors_are_json_or_yaml() {
         let labels = BTreeMap::from([("team", "a"), ("stage", "live")]);
         let labels: BTreeMap<String, String> = labels
             .into_iter()

@@ -120,7 +120,7 @@ mod tests {
     use std::{pin::pin, time::Duration};
 
     #[test]
-    fn hashes_are_taken_that_hold_and_are_soon_computed() {
+    fn imported_hashes_need_an_accepted_cost() {
         let hash = |cost: u32| bcrypt::hash("secret", cost).unwrap();
         let cheap = hash(5);
         assert!(PasswordHash::taken(&cheap).is_ok());
@@ -146,7 +146,7 @@ mod tests {
 
     /// If hashing ran on the async thread, the first poll would complete it.
     #[tokio::test]
-    async fn they_are_hashed_away_from_whoever_answers_requests() {
+    async fn hashing_does_not_block_the_async_thread() {
         let caller = Caller {
             principal: "address:192.0.2.7".parse().unwrap(),
             account: None,

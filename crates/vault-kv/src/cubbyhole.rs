@@ -221,7 +221,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_folder_shows_what_lies_in_it() {
+    fn a_list_returns_the_keys_of_a_directory() {
         let names = ["a", "a/b", "a/b/c", "a/d", "ab"].map(str::to_owned);
         for (path, with_folders, keys) in [
             ("", true, &["a", "a/", "ab"][..]),
@@ -238,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_is_an_object_that_says_something() {
+    fn a_value_must_be_a_non_empty_object() {
         assert_eq!(written(br#"{"a": 1}"#).unwrap().as_str(), r#"{"a":1}"#);
         for wrong in ["", "{}", "[]", "{", r#"{"a":1,"a":2}"#] {
             assert!(written(wrong.as_bytes()).is_err(), "{wrong:?}");

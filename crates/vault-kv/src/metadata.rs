@@ -379,7 +379,7 @@ mod tests {
     }
 
     #[test]
-    fn a_change_follows_the_one_that_it_says() {
+    fn metadata_cas_must_match_the_current_version() {
         let present = |changes: u64, check_and_set_required: bool| {
             let mut metadata = SecretMetadata::default();
             (metadata.changes, metadata.check_and_set_required) = (changes, check_and_set_required);
@@ -411,7 +411,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_becomes_an_owner_by_changing_metadata() {
+    fn metadata_writes_cannot_change_ownership() {
         let pairs = |text: &str| -> BTreeMap<String, String> {
             let pairs = text.split_whitespace().filter_map(|pair| pair.split_once('='));
             pairs

@@ -76,7 +76,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_lease_is_as_long_as_the_object_says() {
+    fn lease_duration_comes_from_the_secret() {
         let lease = |object: &str, default_lease_ttl: u64| {
             let config = Config {
                 default_lease_ttl,

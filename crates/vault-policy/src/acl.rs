@@ -365,7 +365,7 @@ mod tests {
     }
 
     #[test]
-    fn capitals_make_no_difference_in_names() {
+    fn names_are_case_insensitive() {
         let text = r#"
             path "auth/approle/role/MyApp/secret-id"  { capabilities = ["update"] }
             path "auth/jwt/role/*"                    { capabilities = ["update"] }
@@ -455,7 +455,7 @@ mod tests {
     }
 
     #[test]
-    fn of_several_wildcards_the_weightiest_decides() {
+    fn the_highest_priority_wildcard_decides() {
         for (less, more, path) in [
             ("+/*", "*", "foo/bar/bar/baz"),
             ("+/*", "foo/+/*", "foo/bar/bar/baz"),
@@ -536,7 +536,7 @@ mod tests {
     }
 
     #[test]
-    fn writes_keep_to_their_parameters() {
+    fn parameter_constraints_apply_to_writes() {
         let acl = acl(&[r#"
             path "free"     { policy = "write" allowed_parameters = {} denied_parameters = {} }
             path "zip"      { policy = "write" allowed_parameters = { "zip" = [] } }
@@ -586,7 +586,7 @@ mod tests {
     }
 
     #[test]
-    fn answers_are_wrapped_as_long_as_they_must_be() {
+    fn wrapping_ttl_limits_are_enforced() {
         let acl = acl(&[r#"
             path "a" { policy = "read" min_wrapping_ttl = 300 max_wrapping_ttl = "400s" }
             path "b" { policy = "read" max_wrapping_ttl = 400 }
@@ -609,7 +609,7 @@ mod tests {
     }
 
     #[test]
-    fn pages_are_no_longer_than_they_may_be() {
+    fn pagination_limit_is_enforced() {
         let acl = acl(&[r#"
             path "free/"  { capabilities = ["list"] }
             path "paged/" { capabilities = ["list"] pagination_limit = 20 }
@@ -638,7 +638,7 @@ mod tests {
     }
 
     #[test]
-    fn of_a_list_only_what_may_be_read_is_shown() {
+    fn the_keys_filter_hides_unreadable_keys() {
         let acl = acl(&[r#"
             path "kv/metadata/*"   { capabilities = ["list"] list_scan_response_keys_filter_path = "{{ .path }}{{ .key }}" }
             path "kv/metadata/a"   { capabilities = ["read"] }
@@ -708,7 +708,7 @@ mod tests {
     }
 
     #[test]
-    fn a_mount_is_reached_by_any_right_below_it() {
+    fn any_capability_below_a_mount_reaches_it() {
         for (rules, mount, is_reached) in [
             ("path \"secret/data/a\" { policy = \"read\" }", "secret/", true),
             ("path \"secret/data/*\" { policy = \"read\" }", "secret/", true),
@@ -737,7 +737,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_over_gives_way_to_others() {
+    fn expired_rules_give_way_to_others() {
         let text = r#"
             path "a/*" { policy = "read" }
             path "a/b" { policy = "write" expiration = 10 }
@@ -827,7 +827,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn it_agrees_with_the_documents(rules in rules(), paths in proptest::collection::vec("((a|b|ab|é)/){0,4}(a|b|ab|è|)", 9)) {
+        fn the_acl_agrees_with_the_reference_model(rules in rules(), paths in proptest::collection::vec("((a|b|ab|é)/){0,4}(a|b|ab|è|)", 9)) {
             let texts: Vec<String> = rules
                 .iter()
                 .map(|(pattern, names)| format!("path {pattern:?} {{ capabilities = {:?} }}", names.clone().unwrap_or(vec!["deny"])))

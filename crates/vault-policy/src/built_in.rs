@@ -83,7 +83,7 @@ mod tests {
     use conclave_types::name::NamespacePath;
 
     #[test]
-    fn everybody_may_look_after_their_own() {
+    fn the_default_policy_lets_a_token_manage_itself() {
         let read = |text| Policy::parse(text).unwrap_or_else(|error| panic!("{error}"));
         let (default, wrapping) = (read(DEFAULT), read(RESPONSE_WRAPPING));
         assert!(default.is_templated() && !wrapping.is_templated());

@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_known_is_filled_in() {
+    fn identity_values_are_substituted() {
         for (path, expected) in [
             ("secret/*", "secret/*"),
             (
@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn a_path_that_cannot_be_filled_is_none() {
+    fn an_unfillable_template_gives_no_path() {
         for selector in [
             "identity.entity.metadata.unknown",
             "identity.entity.metadata",

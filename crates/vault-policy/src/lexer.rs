@@ -333,7 +333,7 @@ mod tests {
     }
 
     #[test]
-    fn texts_have_the_escapes_of_the_first_version() {
+    fn strings_have_hcl_1_escapes() {
         for (text, meaning) in [
             (r#""secret/*""#, "secret/*"),
             (r#""a\"\\\n\t""#, "a\"\\\n\t"),
@@ -415,7 +415,7 @@ mod tests {
     }
 
     #[test]
-    fn comments_are_skipped_but_in_json() {
+    fn comments_are_skipped_except_in_json() {
         let text = "a # b\n// c \"\n/* d\n * e */ b.c-d = 1/**/";
         let word = |word: &str| Token::Word(word.to_owned());
         let expected = [

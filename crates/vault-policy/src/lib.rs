@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn a_fault_has_its_place() {
+    fn an_error_has_its_position() {
         for (text, supplied) in [
             ("path \"é\" [", "line 1, column 10: expected `=` or `{`"),
             ("\u{feff}path \"a\" {\r\n  é: 1\r\n}", "line 2, column 4: "),
@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_too_much_is_refused_quickly() {
+    fn oversized_policies_are_rejected_quickly() {
         let rules = |count: usize| "path \"a\" {}\n".repeat(count);
         assert!(Policy::parse(&rules(rules::RULES_MAX)).is_ok());
         assert!(error(&rules(rules::RULES_MAX + 1)).contains("more than 10000 paths"));

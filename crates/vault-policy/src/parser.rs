@@ -211,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_expected_is_said() {
+    fn errors_say_what_was_expected() {
         for (text, supplied) in [
             ("a", "1 expected `=`"),
             ("a =", "3 expected a value"),
@@ -228,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn json_is_read_as_others_read_it() {
+    fn json_is_parsed_like_other_parsers_do() {
         for text in [
             "{}",
             r#" {"a": {"b": [1, -2.5, "c", null, true, {}]}, "a\n": "é\u00e9"} "#,

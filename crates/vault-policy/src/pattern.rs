@@ -117,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn a_plus_is_one_part() {
+    fn a_plus_matches_one_segment() {
         for (pattern, path) in [
             ("+", "a"),
             ("test/+/segment", "test/foo/segment"),

@@ -351,7 +351,7 @@ mod tests {
     }
 
     #[test]
-    fn json_says_the_same() {
+    fn json_gives_the_same_rules() {
         for text in [
             r#"{"path": {"a": {"policy": "read"}, "b": {"policy": "read"}}}"#,
             r#"{"name": "x", "path": [{"a": {"policy": "read"}}, {"b": [{"capabilities": ["read", "list"]}]}]}"#,
@@ -402,7 +402,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_rule_is_refused() {
+    fn invalid_rules_are_rejected() {
         for (text, supplied) in [
             ("paths \"a\" {}", "unknown key"),
             ("name {}", "expected text"),

@@ -231,7 +231,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn prefixes_are_whole_parts() {
+    fn prefixes_match_whole_segments() {
         let below = |path, prefix| below(path, &folder(prefix));
         let path = "auth/approle/login";
         for (prefix, expected) in [

@@ -271,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn a_kind_may_have_several_names() {
+    fn a_mount_type_may_have_several_names() {
         for (is_login, body, engine) in [
             (false, r#"{"type":"kv"}"#, Engine::KvV1),
             (false, r#"{"type":"kv","options":{"version":"2"}}"#, Engine::KvV2),
@@ -350,7 +350,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_is_said_is_tuned() {
+    fn a_tune_changes_only_the_given_fields() {
         let config =
             r#"{"type":"kv","description":"d","config":{"default_lease_ttl":"1h","max_lease_ttl":"2h"}}"#;
         let mount = made(false, config).unwrap();

@@ -125,7 +125,7 @@ mod tests {
     use conclave_service::mounts::{Engine, Mount, Namespace};
 
     #[test]
-    fn a_mount_is_emptied_where_all_its_logins_begin_so() {
+    fn a_prefix_covers_a_mount_if_it_covers_all_its_logins() {
         for (engine, folder, expected) in [
             (Engine::Userpass, "auth/", true),
             (Engine::Userpass, "auth/a/", true),

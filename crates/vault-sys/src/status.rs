@@ -214,7 +214,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn load_balancers_choose_what_they_hear() {
+    fn the_query_overrides_health_codes() {
         let wanted = |query| HealthCodes::read(Some(query)).unwrap_or_else(|refusal| panic!("{refusal:?}"));
         let statuses = |wanted: HealthCodes| {
             let HealthCodes {

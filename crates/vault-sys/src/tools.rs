@@ -239,7 +239,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_path_says_from_where_and_how_many() {
+    fn the_path_gives_the_source_and_byte_count() {
         for (path, expected) in [
             ("", Some((Source::Platform, None))),
             ("seal", Some((Source::Seal, None))),
@@ -256,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn as_many_bytes_are_drawn_as_were_wanted() {
+    fn the_requested_number_of_bytes_is_generated() {
         for count in [1, 255, 256, 257, BYTES_MAX] {
             assert_eq!(drawn(count).len(), count);
         }

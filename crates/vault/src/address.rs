@@ -351,7 +351,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn records_have_the_policies_that_fit() {
+    fn audit_entries_have_the_policies_that_fit() {
         let named =
             |bytes: &[usize]| -> Vec<String> { bytes.iter().map(|bytes| "p".repeat(*bytes)).collect() };
         assert_eq!(truncated_policies(&named(&[4, 7])), named(&[4, 7]));

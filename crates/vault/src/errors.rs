@@ -291,7 +291,7 @@ mod tests {
     use conclave_seal::SealedReason;
 
     #[test]
-    fn statuses_and_words_are_those_that_clients_look_for() {
+    fn statuses_and_messages_are_those_that_clients_match() {
         let sealed = OperationError::Sealed {
             reason: SealedReason::NoKeyConfigured,
         };

@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn policies_see_plain_paths() {
+    fn policies_see_normalized_paths() {
         let normalized = |path: &str, operation| {
             let path = decoded(path).unwrap_or_else(|refusal| panic!("{refusal:?}"));
             super::for_policies(&path.into(), operation).to_string()
@@ -194,7 +194,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn nobody_is_sent_round_in_circles(path in "(/|\\.|\\.\\.|%2F|%2e|a|é| |%|\\?){0,12}") {
+        fn redirects_never_loop(path in "(/|\\.|\\.\\.|%2F|%2e|a|é| |%|\\?){0,12}") {
             if let Some(clean) = cleaned(&format!("/{path}")) {
                 prop_assert!(clean.starts_with('/') && !clean.starts_with("//"));
                 let encoded = utf8_percent_encode(&clean, ENCODED).to_string();

@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn a_query_says_what_is_asked() {
+    fn a_query_selects_the_operation() {
         for (query, expected) in [
             (None, Operation::Read),
             (Some("version=1&list=false"), Operation::Read),
@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn queries_are_changed_only_where_that_is_meant() {
+    fn rewriting_a_query_keeps_other_parameters() {
         assert_eq!(
             without_listing("list=true&after=a%20b&limit=2"),
             "after=a+b&limit=2"

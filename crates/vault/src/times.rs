@@ -41,7 +41,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn times_have_no_zeros_at_the_end() {
+    fn times_have_no_trailing_zeros() {
         for (time_ms, written) in [
             (0, "1970-01-01T00:00:00Z"),
             (1_700_000_000_120, "2023-11-14T22:13:20.12Z"),
@@ -54,7 +54,7 @@ mod tests {
     }
 
     #[test]
-    fn durations_are_gos() {
+    fn durations_use_the_go_format() {
         for (text, ms, printed) in [
             ("", 0, "0s"),
             ("0s", 0, "0s"),

@@ -137,7 +137,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_token_says_where_it_lies() {
+    fn a_token_names_its_namespace() {
         for (token, id) in [
             ("s.abc.1234abcd", Some("1234abcd")),
             ("s.abc", None),
@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn some_requests_are_about_what_they_name() {
+    fn token_and_lease_requests_are_recognized_by_path() {
         let request_subject = |path| match request_subject(path) {
             None => None,
             Some(RequestSubject::OwnToken) => Some(("own", None)),

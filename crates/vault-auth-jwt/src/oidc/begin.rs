@@ -212,7 +212,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn people_are_sent_back_only_where_they_may_be() {
+    fn only_allowed_redirect_uris_are_accepted() {
         let allowed = [
             "https://app.example/cb".to_owned(),
             "http://localhost:8250/oidc/callback".to_owned(),
@@ -236,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_leaves_more_than_a_login_needs() {
+    fn stored_request_fields_are_limited_in_length() {
         let supplied = |length| {
             let body = format!(r#"{{"client_nonce":"{}"}}"#, "n".repeat(length));
             text(&Fields::read(body.as_bytes()).unwrap(), "client_nonce")
@@ -246,7 +246,7 @@ mod tests {
     }
 
     #[test]
-    fn a_namespace_travels_apart() {
+    fn the_namespace_is_split_from_the_redirect_uri() {
         let split = |address: &str| without_namespace(address.to_owned());
         let other = "https://a.example/cb".to_owned();
         assert_eq!(split("https://a.example/cb"), (other.clone(), None));

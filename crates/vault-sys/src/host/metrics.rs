@@ -142,7 +142,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_scrape_has_a_form_as_json() {
+    fn prometheus_text_is_converted_to_json() {
         let text = r#"# HELP conclave_term The present term
 # TYPE conclave_term gauge
 conclave_term 7

@@ -170,7 +170,7 @@ mod tests {
     /// Compares with an enumeration of all valid passwords: one character of "ab" and one of "bc" are
     /// required, and "d" is optional.
     #[test]
-    fn each_password_is_as_likely() {
+    fn passwords_are_uniformly_distributed() {
         let groups = [
             group(&[0], "a"),
             group(&[0, 1], "b"),
@@ -213,7 +213,7 @@ mod tests {
 
     /// Sixteen sets, of which every pair shares a character.
     #[test]
-    fn what_overlaps_in_too_many_ways_is_given_up() {
+    fn too_many_overlapping_sets_are_rejected() {
         let pairs = (0..16).flat_map(|one| (0..one).map(move |other| vec![other, one]));
         let groups: Vec<Group> = pairs
             .zip('!'..)

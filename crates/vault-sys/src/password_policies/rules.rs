@@ -201,7 +201,7 @@ mod tests {
     ];
 
     #[test]
-    fn both_languages_say_the_same() {
+    fn hcl_and_json_give_the_same_rules() {
         for text in [HCL, JSON[0], JSON[1]] {
             let rules = PasswordRules::read(text).unwrap_or_else(|error| panic!("{text}: {error}"));
             let sets = rules.sets.iter();
@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn what_no_password_satisfies_is_no_policy() {
+    fn unsatisfiable_policies_are_rejected() {
         let charset = |supplied: &str| format!("length = 8 rule \"charset\" {{ {supplied} }}");
         for (text, reason) in [
             (String::new(), "between 4 and 100"),
@@ -246,7 +246,7 @@ mod tests {
     }
 
     #[test]
-    fn a_misspelt_key_is_told() {
+    fn an_unknown_key_causes_a_warning() {
         let rules = PasswordRules::read(&HCL.replace("min-chars = 2", "min_chars = 2")).unwrap();
         assert!(rules.warnings()[0].ends_with("mean nothing: \"min_chars\""));
     }

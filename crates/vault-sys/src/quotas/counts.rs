@@ -109,7 +109,7 @@ mod tests {
     const THERE: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(192, 0, 2, 2));
 
     #[test]
-    fn so_many_are_served_in_an_interval_and_others_are_unhurt() {
+    fn the_rate_is_limited_per_address() {
         let (counts, quota, began) = (Counts::default(), quota(2.0, 10, 0), Instant::now());
         let refused_for = |from, after_s| {
             let now = began + Duration::from_secs(after_s);
@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_asks_too_often_may_be_shut_out_for_longer() {
+    fn block_interval_extends_the_rejection() {
         let (counts, mut quota, began) = (Counts::default(), quota(1.0, 1, 60), Instant::now());
         let take = |quota: &Quota, after_s| counts.take_at(quota, HERE, began + Duration::from_secs(after_s));
         assert_eq!(take(&quota, 0).refused_for, None);
@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_left_is_told() {
+    fn headers_report_the_remaining_requests() {
         let counts = Counts::default();
         let mut headers = HeaderMap::new();
         counts.take(&quota(5.0, 60, 0), HERE).tell(&mut headers);

@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn tar_reads_all_parts_as_one_file_whose_sum_is_right() {
+    fn tar_joins_the_parts_and_the_checksum_matches() {
         let folder = tempfile::tempdir().unwrap();
         let run = |script: &str| {
             let run = Command::new("sh")
@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn what_broke_off_has_no_sums() {
+    fn an_interrupted_archive_has_no_checksums() {
         let has_sums = |archive: Vec<u8>| archive.windows(10).any(|bytes| bytes == b"SHA256SUMS");
         let broken = || Err(io::Error::other("as the test wants"));
         assert!(has_sums(archive(vec![part(1)])));

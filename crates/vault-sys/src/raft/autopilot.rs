@@ -123,7 +123,7 @@ mod tests {
     use conclave_raft::{identity::NodeRecord, node::RaftStatus};
 
     #[test]
-    fn a_cluster_bears_as_many_losses_as_its_healthy_voters_say() {
+    fn failure_tolerance_counts_healthy_voters() {
         let member = |id: u64| {
             let name = format!("n{id}");
             let record = NodeRecord {

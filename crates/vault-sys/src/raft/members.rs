@@ -90,7 +90,7 @@ mod tests {
     use conclave_raft::identity::NodeRecord;
 
     #[test]
-    fn members_of_one_name_are_told_apart() {
+    fn members_with_the_same_name_use_raft_ids() {
         let member = |name: &str| Member {
             record: NodeRecord {
                 name: name.to_owned(),

@@ -247,7 +247,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_token_is_hidden_as_vaults_clients_decode_it() {
+    fn a_token_is_encoded_as_vaults_clients_decode_it() {
         // `bao operator generate-root -decode`, by OpenBao's `sdk/helper/roottoken`.
         let (token, otp) = ("s.0123456789abcdefghijklmn", "BMjzW3wAsEzINXCM05Wbas3u9zSl");
         let otp = &otp[..token.len()];

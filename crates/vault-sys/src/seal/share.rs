@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn the_wrong_count_is_named() {
+    fn errors_name_the_invalid_count() {
         for (body, wrong) in [
             ("{}", "secret_shares"),
             (r#"{"secret_shares":-1,"secret_threshold":1}"#, "secret_shares"),

@@ -196,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn texts_come_alone_or_in_lists() {
+    fn string_lists_are_arrays_or_comma_separated() {
         let fields = fields(r#"{"a":"x","b":5,"c":["x",1],"d":{},"e":[[]],"f":"","g":null,"h":"x, y,"}"#);
         let strings = |name| fields.strings(name).unwrap();
         assert_eq!(strings("a").unwrap(), ["x"]);

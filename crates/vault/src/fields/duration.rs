@@ -44,7 +44,7 @@ mod tests {
     };
 
     #[test]
-    fn a_duration_is_not_taken_for_none() {
+    fn an_invalid_duration_is_not_treated_as_missing() {
         let read = |text: &str| fields(&format!("{{\"d\":{text}}}")).duration("d");
         assert_eq!(read("null").unwrap(), None);
         for (text, seconds) in [("90", 90), ("\"90s\"", 90), ("\"\"", 0), ("0", 0)] {
@@ -60,7 +60,7 @@ mod tests {
     }
 
     #[test]
-    fn lifetimes_are_positive_and_have_an_end() {
+    fn lifetimes_are_positive_and_bounded() {
         let read = |text: &str| fields(&format!("{{\"ttl\":{text}}}")).lifetime("ttl");
         for (text, seconds) in [
             ("null", 0),

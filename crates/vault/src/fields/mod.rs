@@ -270,7 +270,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn a_body_may_say_nothing() {
+    fn a_body_may_be_empty() {
         for nothing in ["", " ", "null", "{}", "{\"a\":null}"] {
             assert!(fields(nothing).string("a").unwrap().is_none(), "{nothing:?}");
         }
@@ -278,7 +278,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn each_field_is_what_it_is_read_as() {
+    fn fields_must_have_the_expected_type() {
         let kinds = [
             (Kind::Text, "\"a\"", "{}"),
             (Kind::Texts, "[\"a\"]", "{}"),
@@ -298,7 +298,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn what_nobody_knows_is_told() {
+    fn unknown_fields_cause_a_warning() {
         let fields = fields(r#"{"data":{},"ttl":1,"a":2}"#);
         assert_eq!(
             fields.unknown(&["data"]),
@@ -308,7 +308,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn texts_are_plain() {
+    fn string_fields_are_scalars() {
         let fields = fields(r#"{"a":"x","b":5,"d":{},"g":null}"#);
         assert_eq!(fields.string("a").unwrap().unwrap().as_str(), "x");
         assert_eq!(fields.string("b").unwrap().unwrap().as_str(), "5");

@@ -229,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn somebody_is_in_the_groups_above_their_own() {
+    fn an_entity_inherits_parent_groups() {
         let external = Group {
             is_external: true,
             alias: Some(GroupAlias {
@@ -271,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn no_group_holds_itself() {
+    fn group_cycles_are_detected() {
         let groups = Groups::from_iter([
             group("a", &[], &["b"]),
             group("b", &[], &["c"]),

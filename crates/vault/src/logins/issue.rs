@@ -222,7 +222,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn holders_are_named_after_their_mount() {
+    fn display_names_start_with_the_mount() {
         for (mount, name, expected) in [
             ("auth/userpass/", "alice", "userpass-alice"),
             ("auth/team/approle/", "", "team-approle"),
@@ -235,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn no_login_gives_everything() {
+    fn a_login_never_gives_the_root_policy() {
         let given = |policies: &[&str], no_default_policy| {
             let parameters = TokenParameters {
                 policies: policies.iter().map(|&policy| policy.to_owned()).collect(),

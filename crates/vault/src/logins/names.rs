@@ -32,7 +32,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_are_plain() {
+    fn names_use_only_safe_characters() {
         for name in ["a", "A1", "web-app.prod", "_", "a__b"] {
             assert!(is_name(name), "{name}");
         }

@@ -67,7 +67,7 @@ mod tests {
     }
 
     #[test]
-    fn they_read_back_as_they_came() {
+    fn networks_round_trip() {
         for text in ["10.0.0.0/8", "127.0.0.1", "::1", "fd00::/8", "10.1.2.3/8"] {
             assert_eq!(written(&networks(text)), [text]);
         }
@@ -80,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn smaller_ones_lie_within_larger_ones() {
+    fn subnets_are_within_their_networks() {
         for (parts, whole, expected) in [
             ("10.1.0.0/16,10.2.3.4", "10.0.0.0/8", true),
             ("10.1.0.0/16,11.2.3.4", "10.0.0.0/8", false),

@@ -349,7 +349,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_said_stays() {
+    fn an_update_keeps_omitted_fields() {
         let mut parameters = TokenParameters::default();
         let body = r#"{"token_ttl":"1h","token_max_ttl":7200,"token_policies":"a, b","token_num_uses":3,
             "token_bound_cidrs":["10.0.0.0/8"],"token_no_default_policy":true}"#;
@@ -369,7 +369,7 @@ mod tests {
     }
 
     #[test]
-    fn former_names_are_shown_where_they_were_used() {
+    fn deprecated_names_are_shown_if_they_were_used() {
         let mut parameters = TokenParameters::default();
         let shows = |parameters: &TokenParameters, name: &str| parameters.shown().get(name).cloned();
         updated(&mut parameters, r#"{"policies":["a"],"ttl":60,"period":60}"#).unwrap();
@@ -385,7 +385,7 @@ mod tests {
     }
 
     #[test]
-    fn each_wrong_field_is_named() {
+    fn errors_name_the_invalid_field() {
         for (name, values) in [
             (TTL, &["-1", "\"long\"", "[]"][..]),
             (MAX_TTL, &["\"-1h\"", "\"9999999h\""]),

@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn a_text_is_kept_as_it_came_or_as_base64_says() {
+    fn policy_text_is_stored_verbatim_or_decoded_from_base64() {
         let supplied = serde_json::json!({ "policy": TEXT }).to_string();
         assert_eq!(made(&supplied, None).unwrap().text, TEXT);
         let supplied = serde_json::json!({ "policy": STANDARD.encode(TEXT) }).to_string();
@@ -218,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn a_faulty_text_is_refused_with_its_place() {
+    fn a_syntax_error_is_rejected_with_its_position() {
         let refused = wanted(r#"{"policy":"path \"a\" {\n  capabilities = [\"fly\"]\n}"}"#);
         let Err(Refusal::Operation(OperationError::Invalid(supplied))) = refused else {
             panic!("it is no policy");
@@ -230,7 +230,7 @@ mod tests {
     }
 
     #[test]
-    fn check_and_set_names_the_version_that_is_there() {
+    fn cas_must_match_the_current_version() {
         let present = PolicyFields {
             version: 3,
             ..PolicyFields::default()
@@ -264,7 +264,7 @@ mod tests {
     }
 
     #[test]
-    fn an_end_is_a_time_or_a_duration_to_come() {
+    fn expiry_is_a_future_time_or_a_ttl() {
         let ends = |body: &str| wanted(body).map(|wanted| wanted.expires_ms);
         assert_eq!(
             ends(r#"{"expiration":"2999-01-01T00:00:00Z"}"#).unwrap(),

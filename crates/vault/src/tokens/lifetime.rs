@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn new_tokens_live_as_long_as_asked_within_the_maximum() {
+    fn new_tokens_get_the_requested_ttl_up_to_the_maximum() {
         for (terms, is_root, ttl, last, warnings) in [
             (terms(0, 0, 0), false, Some(768), Some(768), 0),
             (terms(1, 0, 0), false, Some(1), Some(768), 0),
@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_role_allows_holds_too() {
+    fn the_role_maximum_also_applies() {
         let terms = |ttl, period, max| TtlSettings {
             max: hours(max),
             ..terms(ttl, period, 0)
@@ -231,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn durations_are_said_shortly() {
+    fn durations_omit_trailing_zero_units() {
         for (seconds, text) in [
             (0, "0s"),
             (90, "1m30s"),

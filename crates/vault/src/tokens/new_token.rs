@@ -372,7 +372,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_command_sends_makes_a_token() {
+    fn the_vault_cli_request_creates_a_token() {
         let body = r#"{"policies":["app"],"ttl":"1h","explicit_max_ttl":"","period":"","display_name":"ci job",
             "num_uses":0,"renewable":true,"type":"service","no_parent":false,"meta":{"team":"a"}}"#;
         let new = made(body).unwrap_or_else(|refusal| panic!("{refusal:?}"));
@@ -390,14 +390,14 @@ mod tests {
     }
 
     #[test]
-    fn by_default_it_has_what_its_maker_has() {
+    fn a_token_inherits_from_its_creator_by_default() {
         let new = made("{}").unwrap_or_else(|refusal| panic!("{refusal:?}"));
         assert_eq!(new.content.policies, ["root"]);
         assert!(new.lifetime_ms.is_none() && !new.content.is_renewable);
     }
 
     #[test]
-    fn each_wrong_field_is_named() {
+    fn errors_name_the_invalid_field() {
         for (name, values) in [
             ("ttl", &["-1", "\"9999999h\"", "\"long\"", "[]"][..]),
             ("explicit_max_ttl", &["\"-1h\"", "{}"]),
@@ -424,7 +424,7 @@ mod tests {
     }
 
     #[test]
-    fn names_are_plain() {
+    fn names_use_only_safe_characters() {
         for (given, name) in [
             ("", "token"),
             ("a b/ü", "token-a-b-"),

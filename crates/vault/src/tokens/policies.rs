@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn children_have_what_their_parents_have() {
+    fn children_get_a_subset_of_the_parent_policies() {
         let parent = &["app", "default", "ops"][..];
         for (wanted, parent, has_sudo, no_default, expected) in [
             (
@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn a_role_allows_others_than_its_makers() {
+    fn a_role_can_allow_policies_that_the_parent_lacks() {
         let role = |body: &str| {
             let mut role = TokenRole::default();
             let fields = super::super::super::fields::Fields::read(body.as_bytes());
@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn there_are_not_endlessly_many() {
+    fn the_number_of_policies_is_limited() {
         let many: Vec<String> = (0..=COUNT_MAX).map(|number| number.to_string()).collect();
         let many: Vec<&str> = many.iter().map(String::as_str).collect();
         assert_eq!(given(&many, &["root"], true, false), None);

@@ -305,7 +305,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_role_says_what_openbaos_does() {
+    fn a_new_role_has_the_openbao_defaults() {
         let shown = serde_json::to_value(TokenRole::default().shown("ci")).unwrap();
         let expected = json!({
             "allowed_entity_aliases": [], "allowed_policies": [], "allowed_policies_glob": [],
@@ -317,7 +317,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_said_is_shown() {
+    fn written_settings_are_read_back() {
         let mut role = TokenRole::default();
         let body = r#"{"allowed_policies":"B,a","disallowed_policies_glob":["prod-*"],"orphan":true,"period":"1h",
             "token_bound_cidrs":["10.0.0.0/8"],"token_num_uses":3,"path_suffix":"v1","token_type":"service"}"#;
@@ -339,7 +339,7 @@ mod tests {
     }
 
     #[test]
-    fn each_wrong_field_is_named() {
+    fn errors_name_the_invalid_field() {
         for (name, values) in [
             (ALLOWED, &["{}", "[[]]"][..]),
             (DISALLOWED_GLOB, &["[\"a\\u0000\"]"]),
@@ -360,7 +360,7 @@ mod tests {
     }
 
     #[test]
-    fn stars_stand_for_anything() {
+    fn globs_match_any_characters() {
         for (glob, text, expected) in [
             ("*", "", true),
             ("prod-*", "prod-a", true),

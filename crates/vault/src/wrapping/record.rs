@@ -98,7 +98,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_given_out_is_known_by_its_accessor() {
+    fn the_wrapped_accessor_is_extracted() {
         let accessor = |data_field: Option<&str>, answer: &str| {
             let answer = Object::parse(answer.as_bytes()).unwrap();
             accessor_in(data_field, &answer)

@@ -216,7 +216,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn how_long_is_said_as_everywhere() {
+    fn the_wrapping_ttl_is_parsed_like_other_durations() {
         let parse = |supplied: &str| {
             let mut headers = HeaderMap::new();
             headers.insert(HEADER, supplied.parse().unwrap());

@@ -69,7 +69,7 @@ mod tests {
     use futures::{FutureExt, poll};
 
     #[tokio::test]
-    async fn whoever_came_first_is_told_first() {
+    async fn attempts_finish_in_order_of_arrival() {
         let (one, same, other) = (Queue::of("q/a"), Queue::of("q/a"), Queue::of("q/b"));
         let first = one.place().await;
         let (mut second, mut third) = (Box::pin(same.place()), Box::pin(one.place()));
