@@ -11,7 +11,7 @@ const NAMES: [&str; 4] = [
     "identity/entity/name/",
     "identity/group/name/",
 ];
-/// The same where any path, such as a mount's, lies between a prefix and the segment that the name follows.
+/// Prefixes that any path, such as a mount's, may follow, each with the segments that then precede a name.
 const NESTED_NAMES: [(&str, &[&str]); 2] = [
     ("auth/", &["/role/", "/users/", "/certs/", "/crls/"]),
     ("sys/locked-users/", &["/unlock/"]),
