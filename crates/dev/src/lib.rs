@@ -10,23 +10,23 @@
 mod announcement;
 mod folder;
 mod layout;
+mod orphan_process;
 mod ports;
 mod process;
 mod readiness;
 mod scaleway;
 mod shares;
-mod stray;
 mod tailnet;
 
 pub use announcement::{Announcement, Keys, NodeAnnouncement};
 pub use folder::{Folder, default_folder};
 pub use layout::{Layout, LayoutOptions, NodeLayout, Seal, generate_seal_key};
+pub use orphan_process::{Stray, find_strays};
 pub use ports::{NodePorts, PortChoice, Ports};
 pub use process::{NodeProcess, Stopped};
 pub use readiness::{Readiness, find_leader, wait_until_serving};
 pub use scaleway::ScalewayAccess;
 pub use shares::open_with_shares;
-pub use stray::{Stray, find_strays};
 pub use tailnet::api_key_file;
 
 use std::{

@@ -7,9 +7,9 @@
 //! | `standard_error` | writes to standard error without its global lock |
 //! | `request_span` | the span that adds a request's ID to its lines |
 //! | `panics` | sends panics to the log |
-//! | `last_words` | logs and flushes the reason for a fatal exit |
+//! | `fatal_log` | logs and flushes the reason for a fatal exit |
 
-mod last_words;
+mod fatal_log;
 mod line_queue;
 mod panics;
 mod request_span;
@@ -58,7 +58,7 @@ pub fn install(log: &LogSection) -> Result<(), String> {
         .map_err(|error| format!("the log cannot be written: {error}"))?;
     IS_INSTALLED.store(true, Ordering::Release);
     panics::install_hook();
-    fatal::say_last_with(last_words::say_last);
+    fatal::say_last_with(fatal_log::log_fatal);
     Ok(())
 }
 

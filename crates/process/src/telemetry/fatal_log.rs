@@ -7,7 +7,7 @@ use tracing::Level;
 const LOG_TARGET: &str = "conclave::telemetry::last_words";
 
 /// Logs the reason. Returns once it is written, or after two seconds if the log's reader has stalled.
-pub(super) fn say_last(reason: &str) {
+pub(super) fn log_fatal(reason: &str) {
     // Flush first, because a full queue would drop the line.
     finish();
     if tracing::enabled!(target: LOG_TARGET, Level::ERROR) {
@@ -55,7 +55,7 @@ mod tests {
         command
             .args([
                 "--exact",
-                "telemetry::last_words::tests::fail",
+                "telemetry::fatal_log::tests::fail",
                 "--ignored",
                 "--nocapture",
             ])

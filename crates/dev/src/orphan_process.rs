@@ -119,7 +119,12 @@ mod tests {
 
     fn hold(data: &Path) -> Child {
         let mut child = Command::new(std::env::current_exe().unwrap())
-            .args(["--exact", "stray::tests::hold_a_log", "--ignored", "--nocapture"])
+            .args([
+                "--exact",
+                "orphan_process::tests::hold_a_log",
+                "--ignored",
+                "--nocapture",
+            ])
             .env(DATA, data)
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
