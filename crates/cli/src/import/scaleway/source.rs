@@ -337,7 +337,7 @@ impl Version {
             description: self.description.clone().unwrap_or_default(),
             expires_ms: properties.and_then(ExpiryPolicy::expires_ms),
             on_end: properties.map_or(OnEnd::Disable, ExpiryPolicy::on_end),
-            ..into::version(
+            ..destination::version(
                 self.revision,
                 self.created_at.as_deref().unwrap_or_default(),
                 state,

@@ -232,7 +232,7 @@ impl Source {
             },
             versions: vec![ImportVersion {
                 version: None,
-                ..into::version(1, UNNUMBERED, StateThere::Enabled)
+                ..destination::version(1, UNNUMBERED, StateThere::Enabled)
             }],
             ..self.named(name)
         }
@@ -289,7 +289,7 @@ impl Version {
         ImportVersion {
             expires_ms: ends.and_then(|ends| u64::try_from(ends.as_millisecond()).ok()),
             on_end: OnEnd::Delete,
-            ..into::version(number, &self.created_time, state)
+            ..destination::version(number, &self.created_time, state)
         }
     }
 }
