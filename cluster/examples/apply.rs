@@ -42,7 +42,7 @@ const COUNTED: [(PerfMetric, &str); 6] = [
     (PerfMetric::BlockReadCount, "blocks read"),
     (PerfMetric::SeekOnMemtableCount, "seeks"),
     (PerfMetric::NextOnMemtableCount, "steps"),
-    (PerfMetric::InternalDeleteSkippedCount, "deleted rows passed"),
+    (PerfMetric::InternalDeleteSkippedCount, "deleted rows skipped"),
     (PerfMetric::UserKeyComparisonCount, "comparisons"),
 ];
 
@@ -73,7 +73,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         Some("kept-put") => Kind::KeptPut,
         Some("kv-put") => Kind::KvPut,
         Some("kv-get") => Kind::KvGet,
-        _ => return Err("say put, get, kept-put, kv-put or kv-get".into()),
+        _ => return Err("KIND must be put, get, kept-put, kv-put or kv-get".into()),
     };
     let number =
         |position: usize, default: u64| arguments.get(position).map_or(Ok(default), |text| text.parse());
@@ -93,7 +93,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     let applying_us = node.perform(kind, secrets, commands)?;
     let per_command = |figure: f64| figure / commands as f64;
     println!(
-        "{:.2} µs of processor a command, {:.2} with its making, {:.2} in all",
+        "per command: {:.2} µs of CPU in apply, {:.2} µs including setup, {:.2} µs elapsed",
         per_command(applying_us),
         per_command(self::processor_us()? - processor_us),
         per_command(began.elapsed().as_secs_f64() * 1e6),

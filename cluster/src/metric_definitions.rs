@@ -54,89 +54,89 @@ pub fn describe() {
     describe_counter!(
         STATE_ROWS_READ,
         Unit::Count,
-        "Rows of the state that were looked up or scanned, except by scrubs and backups"
+        "Rows read from the state database, excluding scrubs and backups"
     );
-    describe_counter!(PROPOSALS, Unit::Count, "Commands that this node's edge proposed");
+    describe_counter!(PROPOSALS, Unit::Count, "Commands that this node proposed");
     describe_counter!(
         PROPOSALS_FORWARDED,
         Unit::Count,
-        "Commands that travelled from this node to the leader"
+        "Commands that this node forwarded to the leader"
     );
-    describe_counter!(
-        PROPOSAL_RETRIES,
-        Unit::Count,
-        "Tries of proposals after the first, with the same id"
-    );
+    describe_counter!(PROPOSAL_RETRIES, Unit::Count, "Retries of proposals");
     describe_counter!(
         PROPOSALS_FAILED,
         Unit::Count,
-        "Commands that got no outcome, by reason"
+        "Proposals that failed without an outcome, by reason"
     );
     describe_gauge!(
         PENDING_PROPOSAL_BYTES,
         Unit::Bytes,
-        "Bytes of commands of this node's edge that wait for their outcome"
+        "Size of this node's proposals that are waiting for an outcome"
     );
-    describe_histogram!(ENTRY_COMMANDS, Unit::Count, "Commands that share one log entry");
-    describe_histogram!(ENTRY_BYTES, Unit::Bytes, "Bytes of one log entry's payload");
+    describe_histogram!(ENTRY_COMMANDS, Unit::Count, "Commands per Raft entry");
+    describe_histogram!(ENTRY_BYTES, Unit::Bytes, "Payload size of a Raft entry");
     describe_gauge!(
         ENTRIES_IN_FLIGHT,
         Unit::Count,
-        "Entries proposed by this leader and not yet applied"
+        "Raft entries that this leader has proposed and not yet applied"
     );
     describe_gauge!(
         APPLY_LAG,
         Unit::Count,
-        "Entries known to be committed and not yet applied here"
+        "Committed Raft entries that this node has not yet applied"
     );
     describe_counter!(
         READ_ROUNDS,
         Unit::Count,
-        "Rounds in which a quorum confirmed this leader for reads"
+        "Read index rounds that this node started as the leader"
     );
     describe_counter!(
         POLLS_SERVED,
         Unit::Count,
-        "Polls that a confirmation within the staleness bound served"
+        "Polls served from local state within the staleness bound"
     );
     describe_gauge!(
         STALENESS_SECONDS,
         Unit::Seconds,
-        "Age of the last confirmation by a quorum"
+        "Time since a quorum last confirmed that this node's state is current"
     );
     describe_gauge!(
         CLOCK_SKEW_SECONDS,
         Unit::Seconds,
-        "How far this node's wall clock is ahead of the voters' median"
+        "Offset of this node's wall clock from the voters' median; positive if it is ahead"
     );
     describe_counter!(
         DIGESTS_COMPARED,
         Unit::Count,
-        "Digests of this node's state compared with a majority's"
+        "State digests of this node that matched a quorum's"
     );
     describe_counter!(
         DIGESTS_DIFFERING,
         Unit::Count,
-        "Digests that differed between nodes"
+        "State digest mismatches, between nodes or found by a scrub"
     );
-    describe_counter!(SCRUBS, Unit::Count, "Complete rescans of the stored state");
+    describe_counter!(
+        SCRUBS,
+        Unit::Count,
+        "Completed integrity scans of the stored state"
+    );
     describe_gauge!(
         AUDIT_SEQUENCE,
         Unit::Count,
-        "The number of the last audit record, as streams tell it"
+        "Number of audit entries ever added to the Merkle tree, including pruned ones"
     );
     describe_gauge!(
         AUDIT_CHECKPOINT_SECONDS,
         Unit::Seconds,
-        "When the audit's roots were last kept for a checkpoint, in Unix time"
+        "Unix time of the last audit checkpoint"
     );
-    describe_gauge!(AUDIT_RECORDS, Unit::Count, "Audit records kept");
-    describe_gauge!(AUDIT_BYTES, Unit::Bytes, "Bytes of audit records kept");
-    describe_gauge!(AUDIT_LIMIT_BYTES, Unit::Bytes, "The limit of those bytes");
+    describe_gauge!(AUDIT_RECORDS, Unit::Count, "Audit entries currently stored");
+    describe_gauge!(AUDIT_BYTES, Unit::Bytes, "Size of the stored audit entries");
+    describe_gauge!(AUDIT_LIMIT_BYTES, Unit::Bytes, "Size limit of the audit log");
     describe_counter!(
         MEMBERS_JOINED,
         Unit::Count,
-        "Empty directories that this leader let in as learners"
+        "Nodes with an empty data directory that this leader added as learners"
     );
     // Export counters at zero from the start, so that the first event shows as an increase.
     for name in [

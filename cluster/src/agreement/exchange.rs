@@ -36,7 +36,10 @@ impl DigestExchange {
             tokio::time::sleep(EXCHANGE_EVERY).await;
             let mut exchanged = self.exchange(&mut agreed_up_to).await;
             if let Err(Fault::Diverged(reason)) = &exchanged {
-                tracing::error!(reason, "comparing once more");
+                tracing::error!(
+                    reason,
+                    "the state digest differs from a quorum's; comparing again before halting"
+                );
                 exchanged = self.exchange(&mut agreed_up_to).await;
             }
             if let Err(fault) = exchanged {
@@ -47,7 +50,7 @@ impl DigestExchange {
 
     async fn exchange(&self, agreed_up_to: &mut u64) -> Result<(), Fault> {
         let kept = retry_on_corruption(|| self.store.view().kept_digests())
-            .map_err(|error| Fault::of_reading("the kept digests", &error))?;
+            .map_err(|error| Fault::of_reading("the saved state digests", &error))?;
         let mine: BTreeMap<u64, Digest> = kept
             .into_iter()
             .filter(|&(index, _)| index > *agreed_up_to)
@@ -73,7 +76,7 @@ impl DigestExchange {
             metrics::counter!(metric_definitions::DIGESTS_DIFFERING).increment(1);
             tracing::error!(
                 index,
-                "nodes have different states and no majority has the same; run `conclave cluster verify`"
+                "the nodes' states differ and no quorum agrees; run `conclave cluster verify`"
             );
         }
         if let Some(index) = verdict.alone_at {

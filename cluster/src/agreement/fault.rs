@@ -35,7 +35,7 @@ impl Fault {
     }
 
     pub(crate) async fn halt(self, raft: &RaftNode) {
-        tracing::error!(reason = self.reason(), "this node halts");
+        tracing::error!(reason = self.reason(), "this node is halting");
         match self {
             Self::Diverged(reason) => raft.halt_for_good(reason, Evidence::Majority).await,
             Self::Corrupt(reason) => raft.halt_for_good(reason, Evidence::OwnLook).await,
@@ -48,7 +48,7 @@ impl Fault {
 pub(crate) fn retry_on_corruption<T>(mut look: impl FnMut() -> io::Result<T>) -> io::Result<T> {
     match look() {
         Err(error) if error.kind() == io::ErrorKind::InvalidData => {
-            tracing::error!(%error, "bytes are not what was written; looking once more");
+            tracing::error!(%error, "a read of the state found corrupt data; retrying once");
             look()
         }
         looked => looked,

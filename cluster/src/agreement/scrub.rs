@@ -69,7 +69,9 @@ impl Scrub {
             tokio::select! {
                 biased;
                 () = regular => {}
-                () = doubted => tracing::warn!("a member found this node's snapshot to be bad; looking through the state"),
+                () = doubted => tracing::warn!(
+                    "another node reported that this node's snapshot is corrupt; scanning the state"
+                ),
             }
             doubts.mark_unchanged();
             earliest = Instant::now() + TRIGGERED_SCRUB_INTERVAL;
@@ -141,9 +143,9 @@ impl Scrub {
             })
         })
         .await
-        .map_err(|error| Fault::Transient(format!("the scan of the state broke off: {error}")))?
+        .map_err(|error| Fault::Transient(format!("the scan of the state was interrupted: {error}")))?
         .map_err(|error| Fault::of_reading("the state", &error))?
-        .ok_or_else(|| Fault::Transient("the scan of the state was given up".to_owned()))?;
+        .ok_or_else(|| Fault::Transient("the scan of the state was cancelled".to_owned()))?;
         drop(waiting);
         metrics::counter!(metric_definitions::SCRUBS).increment(1);
         Ok(scanned)
@@ -192,14 +194,12 @@ where
     let Err(Fault::Corrupt(reason)) = first.clone().and_then(ScannedDigest::check) else {
         return first;
     };
-    tracing::error!(
-        reason,
-        "the state seems to be damaged; looking through it once more"
-    );
+    tracing::error!(reason, "the state appears to be corrupt; scanning it again");
     let second = look().await;
     if second.clone().and_then(ScannedDigest::check).is_ok() {
         tracing::error!(
-            "at the second look the state is what was written: this machine reads wrongly now and then"
+            "the second scan found the state intact, so this host has intermittent read errors; check its \
+             memory and disk"
         );
     }
     second
@@ -211,7 +211,8 @@ impl ScannedDigest {
             return Ok(());
         }
         Err(Fault::Corrupt(format!(
-            "the stored state at index {} is not what was written: a rescan gives another digest",
+            "the stored state at index {} is not what was written: it is corrupt and does not match its \
+             digest",
             self.index
         )))
     }

@@ -214,7 +214,7 @@ fn record(machine: &Machine<'_, '_>, lease: LeaseId) -> io::Result<LeaseRecord> 
     let missing = || {
         machine
             .rows
-            .damage(Table::Lease, "a lease that is due is missing")
+            .damage(Table::Lease, "an index refers to a missing lease")
     };
     machine.rows.get(Table::Lease, &lease.0)?.ok_or_else(missing)
 }

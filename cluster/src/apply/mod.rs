@@ -195,7 +195,8 @@ pub(crate) fn check_rules(meta: &Meta) -> io::Result<()> {
     Err(io::Error::new(
         io::ErrorKind::Unsupported,
         format!(
-            "the cluster applies by rules {}, and this build knows only those up to {NEWEST_RULES}: upgrade this node",
+            "the cluster is at state machine version {}, but this build supports only up to \
+             {NEWEST_RULES}: upgrade this node",
             meta.rules_version
         ),
     ))

@@ -17,7 +17,7 @@ pub(super) fn secret(machine: &Machine<'_, '_>, at: Expected) -> Result<(SecretI
         Expected::At(place) => match machine.place(place)?.secret {
             Some(secret) => {
                 let record = machine.secret(secret)?;
-                let missing = "a place points to a secret that is missing";
+                let missing = "a name key points to a missing secret";
                 (
                     secret,
                     Some(record.ok_or_else(|| machine.rows.damage(Table::Secret, missing))?),

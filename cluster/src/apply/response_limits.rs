@@ -133,7 +133,10 @@ mod tests {
         let mut answers = StepResults::default();
         assert!(answers.push(Done::Recorded).is_ok());
         assert!(answers.push(answer(COMMAND_ANSWER_BYTES_MAX + 1)).is_ok());
-        assert!(answers.push(Done::Recorded).is_err(), "nothing fits beside it");
+        assert!(
+            answers.push(Done::Recorded).is_err(),
+            "the entry's budget is used up"
+        );
         assert_eq!(answers.into_answers().len(), 2);
     }
 }

@@ -57,9 +57,10 @@ pub(super) fn store(machine: &mut Machine<'_, '_>, id: SecretId, count: VersionC
 pub(super) fn without_values(machine: &mut Machine<'_, '_>, id: SecretId, values: u32) -> io::Result<()> {
     if let Some(mut count) = machine.version_count(id)? {
         let too_few = || {
-            machine
-                .rows
-                .damage(Table::VersionCount, "there were fewer values")
+            machine.rows.damage(
+                Table::VersionCount,
+                "the version count is lower than the number of destroyed values",
+            )
         };
         count.values = count.values.checked_sub(values).ok_or_else(too_few)?;
         machine.put_version_count(id, Some(count))?;

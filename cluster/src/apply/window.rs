@@ -213,7 +213,7 @@ fn remembered(machine: &Machine<'_, '_>, id: ProposalId) -> io::Result<Option<By
     let missing = || {
         machine
             .rows
-            .damage(Table::Window, "a remembered outcome is missing")
+            .damage(Table::Window, "an outcome in the retry window is missing")
     };
     found.map(Some).ok_or_else(missing)
 }

@@ -73,5 +73,5 @@ fn read_all(view: &StateView, table: Table, keys: &[u8]) -> io::Result<Vec<Audit
 }
 
 fn read(view: &StateView, table: Table, key: &[u8]) -> io::Result<AuditKey> {
-    AuditKey::from_key(key).ok_or_else(|| view.damage(table, "a record's key is malformed"))
+    AuditKey::from_key(key).ok_or_else(|| view.damage(table, "an audit entry's key is malformed"))
 }

@@ -69,9 +69,9 @@ impl StateView {
                 }
                 let record = match record {
                     Some(record) => record,
-                    None => self
-                        .audit_record(key)?
-                        .ok_or_else(|| self.damage(Table::Audit, "a record that is indexed is missing"))?,
+                    None => self.audit_record(key)?.ok_or_else(|| {
+                        self.damage(Table::Audit, "an index refers to a missing audit entry")
+                    })?,
                 };
                 if filter.matches(&record) {
                     if records.len() >= limit {

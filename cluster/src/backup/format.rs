@@ -57,7 +57,7 @@ impl Part {
     pub fn to_bytes(&self) -> Vec<u8> {
         let part = record::seal(self);
         let length =
-            u32::try_from(part.len()).expect("a part has few pairs, or one that fitted into an entry");
+            u32::try_from(part.len()).expect("a part is at most PART_BYTES plus one pair, far below 4 GiB");
         let mut bytes = record::seal(&length.to_be_bytes());
         bytes.extend_from_slice(&part);
         bytes

@@ -72,8 +72,8 @@ pub(crate) fn read(
     let (mut parts, header) = PartReader::begin(source)?;
     if header.rules_version > NEWEST_RULES {
         return Err(unsound(format!(
-            "its cluster applies by rules {}, and this version knows only those up to {NEWEST_RULES}: use the version \
-             that the cluster had",
+            "it needs state machine version {}, but this build supports only up to {NEWEST_RULES}: use the \
+             Conclave release that the cluster ran",
             header.rules_version
         )));
     }
@@ -100,7 +100,7 @@ pub(crate) fn read(
                     digest: seen.digest,
                 });
             }
-            Part::Header(_) => return Err(unsound("it begins twice")),
+            Part::Header(_) => return Err(unsound("it has a second header")),
         }
     }
 }
@@ -149,7 +149,9 @@ impl PairValidator {
         let last = self.last.as_ref().map(|last| (last.table, &last.key));
         // A duplicate pair could compensate for a missing one in the digest.
         if !pair.table.is_digested() || last >= Some((pair.table, &pair.key)) {
-            return Err(unsound("its pairs are not those of a state"));
+            return Err(unsound(
+                "its data is out of order, duplicated or in an unexpected table",
+            ));
         }
         self.pairs += 1;
         self.digest.add(pair.table, &pair.key, &pair.value);
@@ -170,10 +172,10 @@ impl PairValidator {
                 && meta.rules_version == header.rules_version
         });
         if !is_described {
-            return Err(unsound("its state is not the one that it says to be of"));
+            return Err(unsound("its state does not match its header"));
         }
         if self.digest.to_bytes() != header.digest {
-            return Err(unsound("its pairs do not give the digest of its state"));
+            return Err(unsound("its data does not match the state digest in its header"));
         }
         Ok(())
     }
@@ -207,13 +209,13 @@ impl<R: Read> PartReader<R> {
             Err(BackupError::Io(error)) => return Err(error.into()),
             _ => {
                 return Err(unsound(
-                    "it is no backup of a Conclave cluster, or one of another version",
+                    "it is not a Conclave backup, or it has an unsupported format version",
                 ));
             }
         }
         match parts.next()? {
             Part::Header(header) if header.cluster_name.len() <= NAME_BYTES_MAX => Ok((parts, header)),
-            _ => Err(unsound("it does not begin with what it is of")),
+            _ => Err(unsound("it does not start with a valid header")),
         }
     }
 
@@ -222,7 +224,7 @@ impl<R: Read> PartReader<R> {
         let length: [u8; 4] = opened(&self.take(LENGTH_BYTES)?, at)?;
         let length = u32::from_be_bytes(length) as usize;
         if length > RECORD_LIMIT_BYTES {
-            return Err(unsound(format!("the part at byte {at} is too large for one")));
+            return Err(unsound(format!("the part at byte {at} exceeds the size limit")));
         }
         opened(&self.take(length)?, at)
     }
@@ -235,7 +237,7 @@ impl<R: Read> PartReader<R> {
         self.read.update(&bytes);
         if bytes.len() < length {
             return Err(unsound(format!(
-                "it was cut off after {} bytes, and has no end",
+                "it was cut off after {} bytes and is incomplete",
                 self.bytes
             )));
         }
@@ -246,7 +248,7 @@ impl<R: Read> PartReader<R> {
         match self.source.read(&mut [0])? {
             0 => Ok(()),
             _ => Err(unsound(format!(
-                "after its end, at byte {}, it goes on",
+                "it has unexpected data after its end, at byte {}",
                 self.bytes
             ))),
         }

@@ -76,7 +76,7 @@ fn truncation_is_distinguished_from_corruption() {
     let whole = parts.concat();
     for length in [20, parts[0].len(), whole.len() / 2, whole.len() - 1] {
         let reason = verified(&whole[..length]).unwrap_err();
-        let expected = format!("it was cut off after {length} bytes, and has no end");
+        let expected = format!("it was cut off after {length} bytes and is incomplete");
         assert_eq!(reason, expected);
     }
     // Corrupt a part's length, its first byte and its last byte.
@@ -103,24 +103,27 @@ fn valid_parts_of_an_incomplete_state_are_rejected() {
     let [header, first, second, .., end] = whole[..] else {
         panic!("{} parts", whole.len());
     };
-    assert_eq!(
-        refused(&[header, end]),
-        "its state is not the one that it says to be of"
-    );
+    assert_eq!(refused(&[header, end]), "its state does not match its header");
     assert_eq!(
         refused(&[header, first, end]),
-        "its pairs do not give the digest of its state"
+        "its data does not match the state digest in its header"
     );
     for (parts, reason) in [
-        (&[header, first, first][..], "its pairs are not those of a state"),
-        (&[header, second, first], "its pairs are not those of a state"),
+        (
+            &[header, first, first][..],
+            "its data is out of order, duplicated or in an unexpected table",
+        ),
+        (
+            &[header, second, first],
+            "its data is out of order, duplicated or in an unexpected table",
+        ),
         (
             &[first],
-            "it is no backup of a Conclave cluster, or one of another version",
+            "it is not a Conclave backup, or it has an unsupported format version",
         ),
         (
             &[],
-            "it is no backup of a Conclave cluster, or one of another version",
+            "it is not a Conclave backup, or it has an unsupported format version",
         ),
     ] {
         assert_eq!(refused(parts), reason);
@@ -134,5 +137,5 @@ fn valid_parts_of_an_incomplete_state_are_rejected() {
         .into_iter()
         .chain(whole[1..].iter().copied())
         .collect();
-    assert_eq!(refused(&mixed), "its state is not the one that it says to be of");
+    assert_eq!(refused(&mixed), "its state does not match its header");
 }

@@ -111,7 +111,7 @@ pub enum Which {
 /// An operation of the state machine.
 #[expect(
     clippy::large_enum_variant,
-    reason = "a put is the largest and the most frequent, and lives briefly"
+    reason = "the largest variant, a put, is also the most frequent, and is short-lived"
 )]
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Operation {

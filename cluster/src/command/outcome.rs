@@ -274,10 +274,10 @@ pub enum Refusal {
     #[error("the version is not available")]
     NotAvailable { version: Version, state: VersionState },
     /// The name key is taken.
-    #[error("a secret is already there")]
+    #[error("the secret already exists")]
     AlreadyExists,
     /// The name key points to another secret; encrypt for that one and retry.
-    #[error("another secret lies there")]
+    #[error("the name refers to a different secret")]
     OtherSecret { secret: SecretId },
     /// The version number was already used under this name key.
     #[error("version {version} was already used")]
@@ -301,7 +301,7 @@ pub enum Refusal {
     #[error("the secret is protected")]
     Protected,
     /// The move would make one version number refer to two values.
-    #[error("version numbers of the two places overlap")]
+    #[error("the secret has version numbers that were already used under the destination name")]
     NumbersOverlap,
     /// The deletion can no longer be undone.
     #[error("the secret can no longer be restored")]
@@ -313,20 +313,20 @@ pub enum Refusal {
     #[error("malformed command: {0}")]
     Malformed(String),
     /// The proposal is older than the retry window. It may have been applied before.
-    #[error("the proposal came too late")]
+    #[error("the request is older than the retry window")]
     TooLate,
     /// The secret has the maximum number of versions with a value.
-    #[error("the secret has {limit} versions, and may have no more; destroy some, or set how many are kept")]
+    #[error("the secret has the maximum of {limit} versions; destroy some, or limit how many are kept")]
     TooManyVersions { limit: u32 },
     /// The response would exceed the size limit of one command.
-    #[error("the answer would be too large; ask for less at once")]
+    #[error("the response would be too large; request less data at a time")]
     AnswerTooLarge,
     /// The lease or an ancestor is revoked, used up or expired, or does not exist. Not audited: the API layer
     /// authorizes the request again.
-    #[error("the lease {lease} does not live")]
+    #[error("lease {lease} is expired, revoked or used up")]
     LeaseEnded { lease: LeaseId },
     /// The data that the request was authorized with, or encrypted for, has changed. Not audited: the API
     /// layer reads, authorizes and encrypts again.
-    #[error("what this was decided by has changed")]
+    #[error("the data that this request depends on has changed")]
     Changed,
 }

@@ -169,7 +169,12 @@ fn now_us() -> u64 {
 fn follows(last: LogPosition) -> io::Result<LogPosition> {
     let next = |number: u64| {
         let next = number.checked_add(1);
-        next.ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "no entry can follow the last"))
+        next.ok_or_else(|| {
+            io::Error::new(
+                io::ErrorKind::InvalidData,
+                "the last Raft index or term is at its maximum",
+            )
+        })
     };
     Ok(LogPosition {
         term: next(last.term)?,

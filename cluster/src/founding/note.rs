@@ -18,7 +18,7 @@ pub fn read_note(data_dir: &Path) -> io::Result<Option<String>> {
         Ok(bytes) => record::open(
             &bytes,
             &data_dir.display().to_string(),
-            "the note of the founding",
+            "the record of the restore or recovery",
         )
         .map(Some),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),

@@ -44,7 +44,7 @@ impl Survivor {
         };
         let disk = SegmentDisk::within(&founder.data_dir);
         if !disk.exists() {
-            return Err(refused("there is no node's data"));
+            return Err(refused("the directory has no node data"));
         }
         let engine = disk.open_to_read()?;
         let identity = IdentityStore::new(engine.clone(), OnFatal::new(|_| {}))
@@ -52,11 +52,14 @@ impl Survivor {
         let was = match identity {
             Identity::Member(was) => was,
             Identity::Empty | Identity::Accepted(_) => {
-                return Err(refused("this node was never part of a cluster that served"));
+                return Err(refused(
+                    "this node never finished joining a cluster; recover another node, or restore a backup",
+                ));
             }
             Identity::Reverted { reason, .. } | Identity::Disproved { reason, .. } => {
                 return Err(refused(&format!(
-                    "this node's data is not to be believed ({reason}); recover another node, or restore a backup"
+                    "this node's data cannot be trusted ({reason}); recover another node, or restore a \
+                     backup"
                 )));
             }
         };
@@ -64,14 +67,16 @@ impl Survivor {
         if log.committed().is_none() && read_note(&founder.data_dir)?.is_some() {
             let cluster_id = was.cluster_id;
             return Err(refused(&format!(
-                "cluster {cluster_id} was founded on this node, which has not run since: start it"
+                "this node was already restored or recovered as cluster {cluster_id} and has not run \
+                 since: start it"
             )));
         }
         // After a snapshot was installed the state may be ahead of the log.
         let applied = state::applied(&founder.data_dir.join(state::DIRECTORY))?;
         let last = log.last().max(applied);
         Ok(Self {
-            last: last.ok_or_else(|| refused("this node has nothing of its cluster yet"))?,
+            last: last
+                .ok_or_else(|| refused("this node has no data from its cluster; recover another node"))?,
             log,
             founder,
             directory,

@@ -96,7 +96,7 @@ impl Founder {
         Err(io::Error::new(
             io::ErrorKind::AlreadyExists,
             format!(
-                "{} belongs to cluster {}: a backup is restored into an empty data directory",
+                "{} belongs to cluster {}: restore the backup into an empty data directory",
                 self.data_dir.display(),
                 cluster_id.unwrap_or_default()
             ),

@@ -49,21 +49,25 @@ impl ChangeAuthorizations {
         now_ms: u64,
     ) -> Result<(), &'static str> {
         if (record.action, record.outcome) != (Action::Operate, OutcomeKind::Done) {
-            return Err("the record of this change is one of something else");
+            return Err("the audit entry for this change is not a successful operator action");
         }
         if record.node != asker {
-            return Err("the record of this change was written by another node");
+            return Err("the audit entry for this change was written by another node");
         }
         let is_fresh = |time_ms: u64| time_ms.saturating_add(FRESH_MS) > now_ms;
         if !is_fresh(record.time_ms) {
-            return Err("the record of this change is too old for the node that leads now; ask again");
+            return Err(
+                "the audit entry for this change is too old for the current leader; repeat the request",
+            );
         }
         let mut used = self.used.lock().unwrap_or_else(PoisonError::into_inner);
         used.retain(|_, used| is_fresh(used.time_ms));
         match used.get(&key) {
             Some(used) if used.operation == *operation => Ok(()),
-            Some(_) => Err("the record of this change served another one"),
-            None if used.len() >= USED_MAX => Err("too many changes are asked for"),
+            Some(_) => Err("the audit entry for this change was already used for a different change"),
+            None if used.len() >= USED_MAX => {
+                Err("too many membership changes were requested recently; retry in two minutes")
+            }
             None => {
                 let operation = operation.clone();
                 let time_ms = record.time_ms;
@@ -92,18 +96,16 @@ impl Inner {
         let record = match self.store.view().audit_record(key) {
             Ok(record) => record,
             Err(error) => {
-                Fault::of_reading("an audit record", &error)
-                    .halt(&self.raft)
-                    .await;
+                Fault::of_reading("an audit entry", &error).halt(&self.raft).await;
                 return Err(OperateError::NoLeader);
             }
         };
         let claimed = match record {
             Some(record) => self.change_records.claim(key, &record, asker, operation, now_ms),
-            None => Err("there is no record of this change"),
+            None => Err("the leader found no audit entry for this change"),
         };
         claimed.map_err(|reason| {
-            tracing::warn!(%asker, reason, "a change of the membership or of who leads was refused");
+            tracing::warn!(%asker, reason, "rejected a membership change or leadership transfer");
             OperateError::Refused(reason.to_owned())
         })
     }

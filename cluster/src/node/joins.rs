@@ -83,7 +83,7 @@ impl Joins {
             .collect();
         if incarnations.is_empty() {
             return Err(format!(
-                "{name} is no member; `conclave cluster add {name}` lets it in"
+                "{name} is not a member; run `conclave cluster add {name}` to add it"
             ));
         }
         // Only learners can stem from a lost join response. A new leader cannot tell them from a learner that
@@ -102,7 +102,8 @@ impl Joins {
         for (ago, pause) in [(ago, pause), (given_out_ago, LOST_GRANT_AFTER)] {
             if let Some(ago) = ago.filter(|ago| *ago < pause) {
                 return Err(format!(
-                    "{name} joined {} s ago and may do so again by itself after {} s; `conclave cluster replace` lets it in at once",
+                    "{name} joined {} s ago and may rejoin automatically only every {} s; run \
+                     `conclave cluster replace` to admit it now",
                     ago.as_secs(),
                     pause.as_secs(),
                 ));
@@ -128,7 +129,7 @@ impl Inner {
     pub(super) async fn join(&self, from: Peer) -> Result<JoinGrant, JoinRefusal> {
         let seen = self.leadership.borrow().clone();
         if !seen.is_leader() {
-            let leader = seen.leader.ok_or("no node leads at the moment")?;
+            let leader = seen.leader.ok_or("the cluster has no leader at the moment")?;
             let status = self.raft.status();
             let leader = status.borrow().members.get(&leader).cloned();
             let leader = leader.ok_or("leadership is changing")?;
@@ -154,7 +155,7 @@ impl Inner {
         let status = self.raft.status().borrow().clone();
         self.may_join_now(name, &status)?;
         let raft_id = self.add_as_learner(name, address, &status).await?;
-        tracing::info!(node = name, %raft_id, "an empty directory joined as a learner");
+        tracing::info!(node = name, %raft_id, "a node with an empty data directory joined as a learner");
         metrics::counter!(metric_definitions::MEMBERS_JOINED).increment(1);
         Ok(raft_id)
     }

@@ -133,7 +133,8 @@ impl Inner {
             .find(|(_, member)| member.record.name == name)
         {
             return Err(OperateError::Refused(format!(
-                "{name} is a member already, as {raft_id}; `conclave cluster replace {raft_id}` lets an empty directory take its place"
+                "{name} is a member already, with Raft ID {raft_id}; if it has an empty data directory, \
+                 run `conclave cluster replace {raft_id}`"
             )));
         }
         self.joins.approve(name, deadline);
@@ -223,7 +224,7 @@ impl Inner {
                     if Instant::now() + PAUSE >= deadline =>
                 {
                     return Err(OperateError::Unfinished(format!(
-                        "the learner is still {behind_entries} entries behind; it goes on catching up"
+                        "the learner is still {behind_entries} entries behind; retry once it has caught up"
                     )));
                 }
                 Err(MembershipError::NotCaughtUp { .. }) => tokio::time::sleep(PAUSE).await,
@@ -328,7 +329,7 @@ impl Inner {
             .map_err(|error| error.to_string())?;
         match codec::decode(&answer) {
             Ok(PeerAnswer::Verified(result)) => result,
-            _ => Err("the node cannot verify now".into()),
+            _ => Err("the node is not ready to verify its state; retry later".into()),
         }
     }
 

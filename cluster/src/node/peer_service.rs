@@ -76,7 +76,7 @@ impl Inner {
         let request = match codec::decode(request) {
             Ok(request) => request,
             Err(error) => {
-                tracing::debug!(node = from.name, %error, "another node asked something unknown");
+                tracing::debug!(node = from.name, %error, "cannot decode a request from another node");
                 return PeerAnswer::Unready;
             }
         };
@@ -89,7 +89,7 @@ impl Inner {
             (members.contains_key(&asker), !members.is_empty())
         };
         if !member && !matches!(request, PeerRequest::Clock) {
-            tracing::debug!(node = from.name, %asker, "no member asked for something");
+            tracing::debug!(node = from.name, %asker, "ignored a request from a node that is not a member");
             return PeerAnswer::Unready;
         }
         match request {
@@ -116,7 +116,7 @@ impl Inner {
                             .collect(),
                     ),
                     Err(error) => {
-                        Fault::of_reading("the kept digests", &error)
+                        Fault::of_reading("the saved state digests", &error)
                             .halt(&self.raft)
                             .await;
                         PeerAnswer::Unready

@@ -83,11 +83,11 @@ async fn open_and_spawn(options: ClusterOptions, parts: ClusterParts) -> Result<
     let halting = raft.clone();
     let mut tasks = Tasks::new(move |reason| halting.halt(reason));
     tasks.spawn(
-        "announces leadership",
+        "tracks the leader",
         leadership::announce(raft.status(), leadership.clone()),
     );
     tasks.spawn(
-        "enters proposals",
+        "appends proposals",
         entries.run(raft.clone(), clock.clone(), leadership.subscribe()),
     );
     tasks.spawn(
@@ -147,8 +147,8 @@ async fn open_and_spawn(options: ClusterOptions, parts: ClusterParts) -> Result<
         .map_err(|error| StartError::Storage(error.to_string()))?;
     node.status.send_replace(present);
     tasks.spawn("publishes the status", status_publisher::run(node.clone()));
-    tasks.spawn("announces a halt", status_publisher::announce_halt(node.clone()));
-    tasks.spawn("keeps the cluster up", upkeep::run(node.clone()));
+    tasks.spawn("publishes a halt", status_publisher::announce_halt(node.clone()));
+    tasks.spawn("runs the leader's maintenance", upkeep::run(node.clone()));
     let fresh = node.clone();
     let freshness = async move { fresh.barriers.keep_fresh().await };
     tasks.spawn("keeps reads fresh", freshness);
@@ -213,14 +213,14 @@ pub(super) async fn rescan(data_dir: PathBuf) -> Result<(), StartError> {
         }
         Store::open(&directory)?.view().check_digest()?;
         if acquit(&SegmentDisk::within(&data_dir))? {
-            tracing::warn!("the state is what was written; this node takes part again");
+            tracing::warn!("the state is intact; this node can rejoin the cluster");
         }
         Ok(())
     });
     match rescanned.await {
         Ok(rescanned) => rescanned.map_err(|error: io::Error| StartError::Storage(error.to_string())),
         Err(error) => Err(StartError::Storage(format!(
-            "the scan of the state broke off: {error}"
+            "the scan of the state was interrupted: {error}"
         ))),
     }
 }
@@ -244,7 +244,7 @@ async fn open_store(
         Ok(Ok(opened)) => Ok(opened),
         Ok(Err(error)) => Err(StartError::Storage(error.to_string())),
         Err(error) => Err(StartError::Storage(format!(
-            "opening the state broke off: {error}"
+            "opening the state was interrupted: {error}"
         ))),
     }
 }

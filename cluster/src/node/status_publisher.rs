@@ -32,7 +32,7 @@ pub(super) async fn run(node: Arc<Inner>) {
                 });
             }
             Err(error) => {
-                let fault = Fault::of_reading("the state's own figures", &error);
+                let fault = Fault::of_reading("the state's metadata", &error);
                 fault.halt(&node.raft).await;
             }
         }

@@ -88,7 +88,8 @@ impl Inner {
         }
         if before.is_none() && (joined_ms > 0 || status.applied_index >= Some(NEW_CLUSTER_INDEX)) {
             tracing::warn!(
-                "the audit is kept as the cluster was told, not as configured; see `conclave audit limit`"
+                "the configured audit retention applies only to a new cluster and is ignored; change it \
+                 with `conclave audit limit`"
             );
             return Some(now);
         }
@@ -119,7 +120,7 @@ impl Inner {
         let due = match retry_on_corruption(|| self.due(seen, founds)) {
             Ok(due) => due,
             Err(error) => {
-                return Fault::of_reading("the window of outcomes", &error)
+                return Fault::of_reading("the state's maintenance schedule", &error)
                     .halt(&self.raft)
                     .await;
             }
@@ -130,7 +131,7 @@ impl Inner {
                 self.map_places(deadline).await;
             }
             if let Err(error) = self.proposer.propose(&joins::upkeep(operation), deadline).await {
-                tracing::debug!(%error, "a command of the cluster's upkeep was not applied; trying again");
+                tracing::debug!(%error, "a maintenance command was not applied; retrying");
             }
         }
         if self.options.rejoin == Rejoin::Automatic {
@@ -200,13 +201,13 @@ impl Inner {
                 .await
             {
                 Ok(()) => {
-                    tracing::info!(%predecessor, %successor, "a node took its predecessor's place")
+                    tracing::info!(%predecessor, %successor, "a node replaced its predecessor")
                 }
                 Err(MembershipError::NotCaughtUp { behind_entries }) => {
                     tracing::debug!(%successor, behind_entries, "a learner is catching up");
                 }
                 Err(error) => {
-                    tracing::warn!(%predecessor, %successor, %error, "a replacement has to wait")
+                    tracing::warn!(%predecessor, %successor, %error, "a replacement failed; retrying")
                 }
             }
         }

@@ -157,12 +157,12 @@ impl InFlightEntry {
         let response: EntryResponse = match codec::decode(&applied.response) {
             Ok(response) => response,
             Err(error) => {
-                tracing::error!(index, %error, "an entry's outcomes cannot be read");
+                tracing::error!(index, %error, "cannot decode the outcomes of a Raft entry");
                 return reply_to_all(replies, &AttemptResult::Unknown);
             }
         };
         if response.outcomes.len() != replies.len() {
-            tracing::error!(index, "an entry has another number of outcomes than of commands");
+            tracing::error!(index, "a Raft entry's outcomes and commands differ in number");
             return reply_to_all(replies, &AttemptResult::Unknown);
         }
         let answered = response.outcomes.iter().flatten().count();

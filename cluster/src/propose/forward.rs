@@ -110,7 +110,7 @@ async fn forward(
         Ok(Ok(PeerAnswer::Unready)) => vec![AttemptResult::NotEntered; replies.len()],
         Err(CallError::Busy { .. }) => vec![AttemptResult::Overloaded; replies.len()],
         Ok(Ok(_)) | Ok(Err(_)) => {
-            tracing::warn!(%leader, "the leader's answer to forwarded proposals cannot be understood");
+            tracing::warn!(%leader, "cannot decode the leader's response to forwarded proposals");
             vec![AttemptResult::Unknown; replies.len()]
         }
         Err(CallError::Unreachable { .. } | CallError::TimedOut { .. }) => {

@@ -146,7 +146,7 @@ mod tests {
             assert_eq!(
                 active.get(&place(1), moment(4)),
                 None,
-                "nobody looked at that moment"
+                "nothing was cached for that moment"
             );
             active.note_written(Table::Place, &place(1).to_key(), moment(6));
             active.note_written(Table::Secret, &[8; 16], moment(6));

@@ -323,7 +323,11 @@ impl Drop for Files {
             && let Err(error) = fs::remove_dir_all(&self.directory)
         {
             // The next start removes it.
-            tracing::warn!(directory = %self.directory.display(), %error, "a replaced state was not removed");
+            tracing::warn!(
+                directory = %self.directory.display(),
+                %error,
+                "cannot delete a replaced state directory; the next start removes it"
+            );
         }
     }
 }

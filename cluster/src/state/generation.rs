@@ -24,7 +24,10 @@ pub fn current(root: &Path) -> io::Result<PathBuf> {
             let name = name.trim();
             let directory = root.join(name);
             if number(name).is_none() || !directory.is_dir() {
-                return Err(damage(&pointer, "it names a generation that is not there"));
+                return Err(damage(
+                    &pointer,
+                    "it names a generation directory that does not exist",
+                ));
             }
             remove_all_but(root, name)?;
             Ok(directory)
@@ -41,7 +44,7 @@ pub fn current(root: &Path) -> io::Result<PathBuf> {
 /// same file system, and is not changed.
 pub fn replace(root: &Path, current: &Path, directory: &Path) -> io::Result<PathBuf> {
     let before = current.file_name().and_then(|name| number(name.to_str()?));
-    let before = before.ok_or_else(|| damage(current, "it is no generation"))?;
+    let before = before.ok_or_else(|| damage(current, "it is not a generation directory"))?;
     let name = format!("{PREFIX}{}", before + 1);
     let next = root.join(&name);
     if next.exists() {
@@ -90,7 +93,7 @@ fn first(root: &Path) -> io::Result<PathBuf> {
         if fs::read_dir(root.join(&other))?.next().is_some() {
             return Err(damage(
                 &pointer,
-                "it is missing, but there is a generation of the state",
+                "it is missing, although a generation directory has data",
             ));
         }
     }

@@ -69,7 +69,7 @@ impl StateView {
             let lease: LeaseId = self.decode(Table::LeaseByHandle, row)?;
             let lease = self.lease(lease, now_ms)?;
             let lease =
-                lease.ok_or_else(|| self.damage(Table::LeaseByHandle, "it names a lease that is missing"))?;
+                lease.ok_or_else(|| self.damage(Table::LeaseByHandle, "it refers to a missing lease"))?;
             bytes += lease.content.ciphertext.len();
             leases.push(lease);
         }

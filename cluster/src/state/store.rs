@@ -411,7 +411,7 @@ impl StateMachine for Store {
             }
             io::Error::new(
                 io::ErrorKind::NotFound,
-                format!("the state's folder is gone: {error}"),
+                format!("the state directory no longer exists: {error}"),
             )
         })?;
         Ok(applied)
@@ -423,7 +423,7 @@ impl StateMachine for Store {
         let position = view.meta().applied.ok_or_else(|| {
             io::Error::new(
                 io::ErrorKind::InvalidInput,
-                "a checkpoint of an empty state was asked for",
+                "cannot take a snapshot of an empty state",
             )
         })?;
         let membership = view.membership()?;
@@ -496,7 +496,7 @@ fn close_when_unused(database: Arc<Database>) {
         .name("replaced-state".to_owned())
         .spawn(close)
     {
-        tracing::warn!(%error, "a replaced state has no thread of its own to be closed in");
+        tracing::warn!(%error, "cannot start a thread to close a replaced state; its last reader closes it");
     }
 }
 
@@ -508,15 +508,15 @@ fn verify(checkpoint: &Checkpoint, go_on: &dyn Fn() -> bool) -> io::Result<()> {
     };
     let view = StateView::of(Arc::new(Database::open_read_only(&checkpoint.directory)?))?;
     if view.meta().applied != Some(checkpoint.position) {
-        return refuse("it holds another position than it was sent for");
+        return refuse("its log position differs from the snapshot's metadata");
     }
     if view.membership()? != checkpoint.membership {
-        return refuse("it holds another membership than it was sent with");
+        return refuse("its membership differs from the snapshot's metadata");
     }
     match view.scan_digest(None, go_on)? {
         Some(digest) if digest.scanned == digest.running => Ok(()),
-        Some(_) => refuse("its pairs do not give its digest"),
-        None => Err(io::Error::other("nobody waits for the scan any more")),
+        Some(_) => refuse("its data does not match its digest"),
+        None => Err(io::Error::other("the scan of the snapshot was cancelled")),
     }
 }
 

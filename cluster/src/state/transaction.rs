@@ -234,7 +234,10 @@ impl<'d> Transaction<'d> {
     /// Ends an entry: merges its writes into the run and the digest. Saves the digest every
     /// [`DIGEST_INTERVAL`] entries.
     pub fn end_entry(&mut self, index: u64) -> io::Result<()> {
-        assert!(self.attempts.is_empty(), "an entry ends after all of its parts");
+        assert!(
+            self.attempts.is_empty(),
+            "an entry must not end while an attempt is open"
+        );
         let entry = std::mem::take(&mut self.entry);
         for (table, writes) in Table::ALL.into_iter().zip(entry.0) {
             for (key, write) in writes {

@@ -354,7 +354,7 @@ impl StateView {
             Some(digest) if digest.scanned == digest.running => Ok(()),
             _ => Err(self.damage(
                 Table::Digest,
-                "the stored pairs do not give the digest that was kept",
+                "the state is corrupt: the stored rows do not give the digest that was saved with them",
             )),
         }
     }

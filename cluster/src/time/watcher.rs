@@ -182,8 +182,8 @@ impl ClockWatcher {
     async fn bootstrap(&self, term: u64, agreement: Agreement, min_supported_version: Option<u32>) {
         let Some(newest) = min_supported_version else {
             return tracing::warn!(
-                "a member of this new cluster does not answer; features that need a newer state machine version \
-                 are unavailable until it does"
+                "a member of this new cluster does not respond; features that need a newer state machine \
+                 version are unavailable until it does"
             );
         };
         let meta = *self.store.view().meta();
@@ -288,18 +288,16 @@ impl ClockWatcher {
                 tracing::warn!(
                     skew_ms = -median_ms,
                     bound_ms = whole_ms(self.bound),
-                    "this node's wall clock contradicts a majority of the voters; handing leadership over",
+                    "this node's wall clock is too far from the voters' median; transferring leadership",
                 );
                 let deadline = Instant::now() + TRANSFER_TIMEOUT;
                 if let Err(error) = self.raft.transfer_leadership(None, deadline).await {
-                    tracing::warn!(%error, "leadership could not be handed over; trying again");
+                    tracing::warn!(%error, "leadership transfer failed; retrying");
                 }
             }
             Agreement::NoMajority => {
                 if self.clock.agreed(term).is_none() {
-                    tracing::warn!(
-                        "no majority of the voters agrees on the time; going on from the state's time"
-                    );
+                    tracing::warn!("no quorum agrees on the time; continuing from the last committed time");
                     self.clock.set(term, state_time_ms, false);
                 }
             }
@@ -317,12 +315,13 @@ impl ClockWatcher {
             if report.refuses_lead {
                 tracing::warn!(
                     skew_ms,
-                    "the wall clock is too far from the voters' median; this node does not lead"
+                    "the wall clock is too far from the voters' median; this node will not become the \
+                     leader until its clock is corrected"
                 );
             } else {
                 tracing::info!(
                     skew_ms,
-                    "the wall clock agrees with the voters again; this node may lead"
+                    "the wall clock agrees with the voters again; this node may become the leader"
                 );
             }
         }

@@ -85,7 +85,7 @@ async fn clocks_are_compared_before_the_first_stamp() {
             return;
         }
         // It detected its skew just before, and was never elected.
-        assert!(Instant::now() < deadline, "nobody took office: {led:?}");
+        assert!(Instant::now() < deadline, "no node became the leader: {led:?}");
     }
 }
 

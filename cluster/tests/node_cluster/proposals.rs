@@ -77,7 +77,7 @@ async fn an_idle_leader_expires_the_retry_window() {
     while node.view().meta().window.floor_index < answer.index {
         assert!(
             Instant::now() < deadline,
-            "the window is as it was: {:?}",
+            "the retry window did not expire: {:?}",
             node.view().meta()
         );
         tokio::time::sleep(Duration::from_millis(20)).await;

@@ -254,7 +254,7 @@ impl TestCluster {
         match timeout(TEST_TIMEOUT, status.wait_for(|status| wanted(status))).await {
             Ok(status) => status.expect("the node runs").clone(),
             Err(_) => panic!(
-                "node {number} never came to that: {:#?}",
+                "node {number} never reached the expected status: {:#?}",
                 self.node(number).status().borrow().clone()
             ),
         }

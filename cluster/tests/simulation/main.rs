@@ -86,7 +86,7 @@ fn undetected_corruption_is_caught() {
 
 #[test]
 fn an_undetected_disk_rollback_is_caught() {
-    caught(PlantedBug::RevertUnseen, "put back to what it was");
+    caught(PlantedBug::RevertUnseen, "disk was rolled back");
 }
 
 #[test]
@@ -124,7 +124,7 @@ fn a_lease_that_ended_and_leaves_rows_is_caught() {
 
 /// Like [`caught`], for bugs that only a seed with a long idle phase shows.
 fn caught_at_rest(plant: PlantedBug, says: &str) {
-    let found = run_one(4, plant).expect_err("what is planted is found");
+    let found = run_one(4, plant).expect_err("the planted bug is found");
     assert!(found.contains(says), "{found}");
     println!("caught: {found}");
 }
@@ -132,14 +132,14 @@ fn caught_at_rest(plant: PlantedBug, says: &str) {
 /// Checks that one of the first seeds catches the planted bug, with a failure that contains `says`.
 fn caught(plant: PlantedBug, says: &str) {
     let found = (1..=40).find_map(|seed| run_one(seed, plant).err());
-    let found = found.expect("what is planted is found by one of the first seeds");
+    let found = found.expect("one of the first seeds finds the planted bug");
     assert!(found.contains(says), "{found}");
     println!("caught: {found}");
 }
 
 /// What `make simulate` runs: `SIMULATE_SEEDS` seeds from `SIMULATE_FIRST` on.
 #[test]
-#[ignore = "as many seeds as one asks for: make simulate"]
+#[ignore = "long-running; use make simulate"]
 fn many_seeds_hold() {
     let number = |name: &str, default| {
         let given = env::var(name).ok().filter(|given| !given.is_empty());
@@ -161,7 +161,7 @@ fn many_seeds_hold() {
 
 /// Runs one seed in this process; `seeds` starts it as a child process.
 #[test]
-#[ignore = "what the others start in processes of their own"]
+#[ignore = "the child process of the other tests"]
 fn one_seed() {
     seeds::be_the_child();
 }

@@ -181,7 +181,7 @@ pub fn run_many(batch: &Batch) -> Summary {
 pub fn run_one(seed: u64, plant: PlantedBug) -> Result<Report, String> {
     let folder = tempfile::tempdir().expect("a folder");
     let said = folder.path().join("said");
-    let program = env::current_exe().expect("this program lies somewhere");
+    let program = env::current_exe().expect("the test binary has a path");
     let mut child = Command::new(program)
         .args(["--exact", "one_seed", "--ignored", "--nocapture"])
         .env("LD_PRELOAD", library())
@@ -286,7 +286,7 @@ fn read(path: &Path) -> String {
     let mut bytes = Vec::new();
     let file = fs::File::open(path);
     let read = file.and_then(|mut file| file.read_to_end(&mut bytes));
-    read.expect("what was said can be read");
+    read.expect("the child's output can be read");
     String::from_utf8_lossy(&bytes).into_owned()
 }
 

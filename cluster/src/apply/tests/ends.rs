@@ -169,7 +169,11 @@ fn a_version_expires_at_the_requested_time() {
     bench.time_ms = expires_ms;
     assert_eq!(state(&mut bench), VersionState::Disabled);
     bench.run(until(Which::Active, expires_ms + 500));
-    assert_eq!(state(&mut bench), VersionState::Disabled, "that end has come");
+    assert_eq!(
+        state(&mut bench),
+        VersionState::Disabled,
+        "the version has expired"
+    );
     assert_eq!(
         bench.refused(until(Which::Number(version(2)), 1)),
         Refusal::VersionNotFound

@@ -106,7 +106,7 @@ impl Bench {
         self.apply_payload(self.payload(proposals))
             .outcomes
             .into_iter()
-            .map(|outcome| outcome.expect("the answers of a test are small"))
+            .map(|outcome| outcome.expect("test responses fit the limit"))
             .collect()
     }
 
@@ -258,7 +258,7 @@ impl Bench {
         for (_, id, _) in pairs_of(&self.store, &[Table::Trimmed]) {
             let secret = self.store.view().secret(&SecretId(id[..].try_into().unwrap()));
             let secret = secret.unwrap().expect("it goes with the secret");
-            let keep = secret.settings.keep_versions.expect("it keeps so many");
+            let keep = secret.settings.keep_versions.expect("the version limit holds");
             let highest_gone = secret.used.from_highest(keep + 1);
             for (_, key, _) in versions.iter().filter(|(_, key, _)| key.starts_with(&id)) {
                 let number = keys::version_of_key(key);

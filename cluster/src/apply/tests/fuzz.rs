@@ -110,13 +110,13 @@ fn answered(bench: &Bench, payload: Vec<u8>, input_bytes: usize) -> EntryRespons
         state.expect("the state can be read")
     };
     let (first, second) = (state(), state());
-    let done = in_bounded_memory(input_bytes, || first(&entry)).expect("only damage is an error");
+    let done = in_bounded_memory(input_bytes, || first(&entry)).expect("only corruption is an error");
     assert!(
         second(&entry).is_ok_and(|again| again == done),
-        "the same entry did something else"
+        "apply is not deterministic"
     );
     let (response, _) = done;
-    codec::decode(&response).expect("an entry is answered by a record")
+    codec::decode(&response).expect("an entry's response can be decoded")
 }
 
 /// A state with live, soft-deleted and destroyed secrets, versions in every state, and stored outcomes.

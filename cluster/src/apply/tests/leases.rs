@@ -99,7 +99,7 @@ impl Edge {
         {
             self.0.command(&tick());
             ticks += 1;
-            assert!(ticks < 100_000, "there is always something to do");
+            assert!(ticks < 100_000, "maintenance never finishes");
         }
         ticks
     }
@@ -261,7 +261,7 @@ fn a_child_without_an_expiry_ends_with_its_parent() {
     assert_eq!(edge.idle(900), 0);
     edge.idle(100);
     edge.idle(WINDOW_MS);
-    assert!(edge.lives(3) && edge.lives(4), "they hang on nothing any more");
+    assert!(edge.lives(3) && edge.lives(4), "they are orphans");
     edge.run(revoke(4, false));
     edge.idle(WINDOW_MS);
     assert!(edge.lives(3));
@@ -302,7 +302,7 @@ fn children_of_a_released_lease_stay_valid_until_they_expire() {
     assert!(!edge.lives(2) && edge.lives(3));
     assert_eq!(edge.refused(revoke(2, false)), Refusal::NotFound);
     edge.run(revoke(1, false));
-    assert!(edge.lives(3), "it hangs on nothing any more");
+    assert!(edge.lives(3), "it is an orphan");
     edge.idle(WINDOW_MS);
     assert!(edge.seen(2).is_none());
     // The orphan can be renewed beyond the TTL of any of the released lease's descendants.

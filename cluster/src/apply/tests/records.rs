@@ -58,7 +58,7 @@ fn each_outcome_has_its_kind() {
         (Some(id(1)), Some(version(1)))
     );
     assert_eq!((records[1].place, records[1].secret), (Some(place(2)), None));
-    assert_eq!(records[2].secret, Some(id(1)), "the one that lies there");
+    assert_eq!(records[2].secret, Some(id(1)), "the secret under the name key");
     assert_eq!((records[3].attempts, records[3].version), (12, Some(version(4))));
     assert_eq!(records[4].place, Some(whole_store));
     assert_eq!((records[5].place, records[5].place_count), (None, 0));

@@ -186,7 +186,7 @@ fn states_of_versions() {
         state,
     };
     bench.run(change(&[1], VersionChange::Enable));
-    assert_eq!(bench.secret(1).revision, 1, "what is so already is no change");
+    assert_eq!(bench.secret(1).revision, 1, "repeating a change is a no-op");
     bench.run(change(&[1], VersionChange::Disable));
     bench.run(change(&[1], VersionChange::Disable));
     assert_eq!(bench.secret(1).revision, 2);

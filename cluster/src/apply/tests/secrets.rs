@@ -63,7 +63,7 @@ fn the_same_value_is_kept_once() {
     assert_eq!(
         bench.put(same(11)),
         4,
-        "another than the active and the latest does not count"
+        "only the active and the latest version are compared"
     );
     let mut other_key = same(10);
     other_key.digest.key = 2;
@@ -174,7 +174,7 @@ fn a_deleted_secret_is_restorable_within_its_recovery_period() {
     assert_eq!(
         bench.put(other),
         2,
-        "the number after those of the one that may come back"
+        "numbering continues after the moved secret's versions"
     );
     assert_eq!(bench.refused(restore.clone()), Refusal::AlreadyExists);
     bench.run(Operation::Delete {
@@ -305,9 +305,9 @@ fn the_last_read_triggers_the_end_action() {
         bench.put(limited);
         assert_eq!(bench.disclose(at(1), Which::Active).disclosures_left, Some(1));
         let revision = bench.secret(1).revision;
-        assert_eq!(revision, 1, "a use is no change");
+        assert_eq!(revision, 1, "a read is not a change");
         assert_eq!(bench.disclose(at(1), Which::Active).disclosures_left, Some(0));
-        assert_eq!(bench.secret(1).revision, 2, "what its end does is one");
+        assert_eq!(bench.secret(1).revision, 2, "the end action is a change");
         assert_eq!(bench.secret(1).sealed_revision, 1);
         assert_eq!(bench.secret(1).versions[0].state, state);
         let refusal = bench.refused(disclose(at(1), Which::Number(version(1))));

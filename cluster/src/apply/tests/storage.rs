@@ -153,7 +153,7 @@ fn a_checkpoint_with_a_changed_pair_is_refused() {
     let checkpoint = source.store.checkpoint(directory).unwrap();
     let error = Bench::new().store.verify(&checkpoint, &|| true).unwrap_err();
     assert_eq!(error.kind(), io::ErrorKind::InvalidData, "{error}");
-    assert!(error.to_string().contains("do not give its digest"), "{error}");
+    assert!(error.to_string().contains("does not match its digest"), "{error}");
 }
 
 #[test]

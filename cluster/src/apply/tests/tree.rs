@@ -297,7 +297,7 @@ fn entries_that_remain_after_pruning_are_provable() {
         .map(|(_, _, row)| row.len() / 32);
     assert!(
         stored_leaves.sum::<usize>() < 7_000,
-        "leaves of pruned records go"
+        "leaves of pruned audit entries are deleted"
     );
     assert_eq!(tree.size(), leaves.len() as u64);
     assert!(tree.size() > 12_000);

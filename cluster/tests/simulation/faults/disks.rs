@@ -280,8 +280,8 @@ impl Faults {
         }
         if let Some(written) = disk.written_since_reverted() {
             return Err(format!(
-                "node {node}'s disk was put back to what it was, and it wrote {written}, although the leader of term {} \
-                 remembers what it acknowledged",
+                "node {node}'s disk was rolled back, and it wrote {written}, although the leader of term \
+                 {} remembers what it acknowledged",
                 watch.term
             ));
         }
@@ -291,7 +291,7 @@ impl Faults {
         let since_ms = *watch.runs_since_ms.get_or_insert(now_ms);
         if now_ms > since_ms + FOUND_OUT_WITHIN_MS {
             return Err(format!(
-                "node {node}'s disk was put back to what it was, and nobody found it out"
+                "node {node}'s disk was rolled back, and that was not detected"
             ));
         }
         Ok(())

@@ -126,7 +126,7 @@ impl Invariant for RevocationsHold {
             let before = |revoked: &Revoked| revoked.index < last_used;
             if let Some(revoked) = self.deaths(*lease).iter().find(|revoked| before(revoked)) {
                 return Err(format!(
-                    "entry {last_used} let somebody through for lease {lease:016x}, which entry {} had revoked",
+                    "entry {last_used} accepted lease {lease:016x}, which entry {} had revoked",
                     revoked.index
                 ));
             }

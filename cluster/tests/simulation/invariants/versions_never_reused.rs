@@ -38,7 +38,7 @@ impl Invariant for VersionsNeverReused {
         let known = *self.values.entry((place, version)).or_insert(value);
         if known != value {
             return Err(format!(
-                "at place {place} version {version} stands for the values {known} and {value}"
+                "version {version} of name key {place} refers to the values {known} and {value}"
             ));
         }
         Ok(())
