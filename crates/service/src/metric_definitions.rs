@@ -77,48 +77,45 @@ fn describe() {
     describe_histogram!(
         REQUEST_SECONDS,
         Unit::Seconds,
-        "Time from a request's headers to its answer"
+        "Time from receiving a request's headers to its response"
     );
     describe_counter!(
         UNIDENTIFIED,
         Unit::Count,
-        "Requests refused because nobody could be identified, by reason"
+        "Requests rejected because the caller could not be authenticated, by reason"
     );
     describe_gauge!(
         OPEN_CONNECTIONS,
         Unit::Count,
         "Open connections of the API listener"
     );
-    describe_gauge!(
-        OPEN_STREAMS,
-        Unit::Count,
-        "Open streams of audit records and events"
-    );
+    describe_gauge!(OPEN_STREAMS, Unit::Count, "Open audit and change streams");
     describe_gauge!(
         STREAM_LAG,
         Unit::Count,
-        "Records that the slowest open stream has not taken yet"
+        "Audit entries by which the slowest open stream lags"
     );
     describe_counter!(
         STREAMS_ENDED,
         Unit::Count,
-        "Streams that ended, by reason; disconnected: the client hung up, or took nothing for too long"
+        "Streams that closed, by reason; disconnected means that the client hung up or stopped reading"
     );
     describe_counter!(
         REFUSED_CONNECTIONS,
         Unit::Count,
-        "Connections refused by a limit or in the TLS handshake"
+        "Connections rejected by a limit or in the TLS handshake"
     );
     describe_counter!(
         LOG_DROPPED_LINES,
         Unit::Count,
-        "Lines of the log that were dropped, for nobody took them from standard error"
+        "Log lines dropped because standard error was not being read"
     );
-    describe_gauge!(SEALED, Unit::Count, "1 while this node has no seal key");
+    describe_gauge!(SEALED, Unit::Count, "1 while this node is sealed");
     describe_gauge!(
         SEAL_WARNING,
         Unit::Count,
-        "1 while this node has its keys and could not get them at a start: its seal key is gone, or the stored keyring"
+        "1 while this node is unsealed but could not unseal after a restart, because its seal key or the \
+         stored keyring is gone"
     );
     describe_gauge!(
         KEY_TERM,
@@ -128,24 +125,25 @@ fn describe() {
     describe_gauge!(
         DATA_KEY_MADE_SECONDS,
         Unit::Seconds,
-        "When the newest data key was made, in Unix time"
+        "When the newest data key was created, in Unix time"
     );
     describe_gauge!(
         CERTIFICATE_EXPIRY_SECONDS,
         Unit::Seconds,
-        "When the certificate ends that this node shows to clients, in Unix time"
+        "When this node's API certificate expires, in Unix time"
     );
     describe_gauge!(
         GRANTS_DIGEST,
         Unit::Count,
-        "The first 48 bits of the digest of the grants in force; it differs where a node was left behind"
+        "The first 48 bits of the digest of the loaded grants; nodes with different grants have different \
+         values"
     );
     describe_gauge!(
         GRANTS_LOAD_ERROR,
         Unit::Count,
         "1 while the last reload of grants failed"
     );
-    describe_counter!(RELOADS, Unit::Count, "Reloads asked for by SIGHUP");
+    describe_counter!(RELOADS, Unit::Count, "Reloads requested by SIGHUP");
     describe_counter!(
         RELOAD_ERRORS,
         Unit::Count,
@@ -159,59 +157,58 @@ fn describe() {
     describe_counter!(
         AUDIT_FORKS,
         Unit::Count,
-        "Audit histories that this node met and that are not its own: signed by another node, or in its own state"
+        "Conflicting audit histories that this node detected, in another node's signature or in its own \
+         state"
     );
     describe_gauge!(
         AUDIT_ARCHIVED_RECORDS,
         Unit::Count,
-        "Audit records that are archived, from the first on"
+        "Audit entries that are archived, counted from the start of the log"
     );
     describe_gauge!(
         AUDIT_STAYING_BYTES,
         Unit::Bytes,
-        "Bytes of audit records that must not be pruned now: at the limit values are refused"
+        "Size of the audit entries that cannot be pruned yet; at the audit log's limit, secret reads are \
+         rejected"
     );
     describe_gauge!(
         AUDIT_FULL_IN_SECONDS,
         Unit::Seconds,
-        "Time until values are refused because the audit is full, if none is archived any more; infinite where the \
-         oldest are pruned"
+        "Estimated time until the audit log is full and secret reads are rejected, if archiving stops; \
+         infinite if the oldest entries are pruned instead"
     );
     describe_gauge!(
         AUDIT_KEPT_SECONDS,
         Unit::Seconds,
-        "For how long there is room for audit records that are archived nowhere, if they go on to come as they did \
-         lately: then the oldest are pruned; infinite where none goes for want of room"
+        "Estimated time for which unarchived audit entries are retained at the recent rate before the size \
+         limit prunes them; infinite if the size limit prunes none"
     );
-    describe_gauge!(
-        LEADER,
-        Unit::Count,
-        "1 on the node that leads, while a majority follows it"
-    );
+    describe_gauge!(LEADER, Unit::Count, "1 on the leader while it has a quorum");
     describe_gauge!(
         HAS_LEADER,
         Unit::Count,
-        "1 while this node knows of a leader that a majority follows"
+        "1 while this node knows of a leader that has a quorum"
     );
     describe_gauge!(
         WITHOUT_PATH,
         Unit::Count,
-        "Secrets of a project and region that Scaleway's API cannot show, as their names are no paths; at its last listing"
+        "Secrets of a project and region that Scaleway's API cannot show because their names are not valid \
+         paths, as of its last listing"
     );
-    describe_gauge!(VOTERS, Unit::Count, "Members that vote, as this node knows them");
-    describe_gauge!(LEARNERS, Unit::Count, "Members that do not vote yet");
+    describe_gauge!(VOTERS, Unit::Count, "Voting members, as this node knows them");
+    describe_gauge!(LEARNERS, Unit::Count, "Non-voting members");
     describe_counter!(
         LEADER_CHANGES,
         Unit::Count,
-        "Changes of leader that this node saw"
+        "Leader changes that this node observed"
     );
     describe_counter!(
         ELECTIONS,
         Unit::Count,
-        "Terms of the log that began while this node ran"
+        "Raft terms that began since this node started"
     );
-    describe_gauge!(TERM, Unit::Count, "The present term of the log");
-    describe_gauge!(INFO, Unit::Count, "1, with the version as a label");
+    describe_gauge!(TERM, Unit::Count, "The current Raft term");
+    describe_gauge!(INFO, Unit::Count, "Always 1, with the version as a label");
     // Export counters from the start, so that the first event shows as an increase.
     for name in [
         REFUSED_CONNECTIONS,

@@ -69,7 +69,7 @@ impl Devices {
         let now_ms = match self.cluster.read_barrier(deadline).await {
             Ok(now) => now.now_ms(),
             Err(error) => {
-                tracing::warn!(target: LOG_TARGET, %error, "ephemeral devices called, and their time was not renewed yet");
+                tracing::warn!(target: LOG_TARGET, %error, "failed to renew ephemeral devices; will retry");
                 called
                     .iter()
                     .for_each(|(id, lease)| self.contacts.note(id, *lease));
@@ -86,7 +86,7 @@ impl Devices {
 
     async fn renew_one(&self, caller: &Caller, id: String, lease: LeaseId, now_ms: u64, deadline: Instant) {
         if let Err(error) = self.renew_lease(caller, lease, now_ms, deadline).await {
-            tracing::warn!(target: LOG_TARGET, %error, device = id, "an ephemeral device called, and its time was not renewed yet");
+            tracing::warn!(target: LOG_TARGET, %error, device = id, "failed to renew an ephemeral device; will retry");
             self.contacts.note(&id, lease);
         }
     }

@@ -46,7 +46,7 @@ pub enum NotJoined {
     #[error("the auth key was already used")]
     Used,
     /// The device limit is reached.
-    #[error("no further machine can join: there are as many as may be (limits.devices)")]
+    #[error("the device limit is reached; delete unused devices or raise limits.devices")]
     Full,
     /// Any other error. `Denied`: the approval of this device, or of the one with its name, was withdrawn.
     #[error(transparent)]
@@ -223,7 +223,8 @@ fn checked_name(joining: &Joining<'_>) -> Result<String, OperationError> {
     }
     Device::name_of(joining.name).ok_or_else(|| {
         invalid(
-            "name: a host's name, of letters, digits, hyphens and underscores, with dots between its parts",
+            "name: must be a host name of letters, digits, hyphens and underscores, with dots between its \
+             parts",
         )
     })
 }

@@ -60,7 +60,7 @@ async fn run_job(devices: Weak<Devices>, caller: &Caller) {
         }
         swept = Instant::now();
         if let Err(error) = devices.remove_ended(caller).await {
-            tracing::warn!(target: LOG_TARGET, %error, "what is left of devices that ended is removed later");
+            tracing::warn!(target: LOG_TARGET, %error, "failed to remove expired devices; will retry");
         }
     }
 }

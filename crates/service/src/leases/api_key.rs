@@ -232,8 +232,7 @@ impl ProjectRights {
             store: Some(store.store.as_str().to_owned()),
             mount: None,
         };
-        Grants::from_written(&[rule])
-            .expect("names that are kept are names, and all actions are about secrets")
+        Grants::from_written(&[rule]).expect("stored names are valid, and all actions are secret actions")
     }
 }
 

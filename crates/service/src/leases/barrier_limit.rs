@@ -74,7 +74,7 @@ mod tests {
             .map(|_| enter("192.0.2.1").expect("a place"))
             .collect();
         assert!(enter("192.0.2.1").is_none());
-        assert!(enter("192.0.2.2").is_some(), "others are unhurt");
+        assert!(enter("192.0.2.2").is_some(), "other callers are not affected");
         places.pop();
         assert!(enter("192.0.2.1").is_some());
         drop(places);

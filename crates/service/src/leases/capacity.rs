@@ -109,13 +109,13 @@ impl CapacityLimiter {
 impl Leases {
     /// Fails if the limit on API keys, or on their traces, is reached.
     pub(super) async fn check_room_for_key(&self, deadline: Instant) -> Result<(), OperationError> {
-        let keys = (self.keys_max, "API keys that live");
+        let keys = (self.keys_max, "valid API keys");
         self.check_room_for::<ApiKey>(&self.room_for_keys, keys, deadline)
             .await?;
         let traces_max = self.keys_max.saturating_mul(Self::TRACES_FOR_EACH_KEY);
         let traces = (
             traces_max,
-            "API keys that live or are shown for a while after their end",
+            "API keys, including recently expired and deleted ones",
         );
         self.check_room_for::<KeyTrace>(&self.room_for_traces, traces, deadline)
             .await
@@ -143,7 +143,8 @@ impl Leases {
         let living = self.count::<T>(most, deadline).await?;
         if living >= most {
             return Err(OperationError::PreconditionFailed(format!(
-                "there are {most} {what}, as many as limits.api_keys allows: some have to go first"
+                "there are {most} {what}, the most that limits.api_keys allows; raise the limit or reduce \
+                 their number"
             )));
         }
         room.counted(most - living, now);
@@ -199,7 +200,7 @@ mod tests {
             }
             other => panic!("{other:?}"),
         }
-        assert!(take("b", later).is_ok(), "others are unhurt");
+        assert!(take("b", later).is_ok(), "other callers are not affected");
         shares.give_back("a");
         assert!(take("a", later).is_ok() && take("a", later).is_err());
         assert!(take("a", now + hour).is_ok());

@@ -353,5 +353,5 @@ pub(super) fn about<T: Kept>(handle: &str) -> String {
 }
 
 pub(super) fn unexpected_answer() -> OperationError {
-    OperationError::Damaged("the cluster gave an answer of another kind".to_owned())
+    OperationError::Damaged("the state machine returned an unexpected result".to_owned())
 }

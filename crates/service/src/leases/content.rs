@@ -37,11 +37,11 @@ const FORMAT: u32 = 1;
 /// Why an existing lease cannot be used. No message includes its content.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub(super) enum ContentError {
-    #[error("a lease's content cannot be read")]
+    #[error("a lease's content cannot be parsed")]
     Malformed,
     #[error("a lease's content has a format that only later versions of Conclave read")]
     Later,
-    #[error("a lease says something else in clear than in what was sealed")]
+    #[error("a lease's unencrypted fields do not match its encrypted content")]
     OtherInClear,
 }
 

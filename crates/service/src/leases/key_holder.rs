@@ -182,7 +182,7 @@ impl KeyHolder {
     /// The caller's name in grants and audit entries.
     pub fn principal(&self) -> Principal {
         let principal = Principal::new(PrincipalKind::Key, &self.key_id);
-        principal.expect("ids of keys are short and plain")
+        principal.expect("key IDs are valid principal names")
     }
 
     /// Preconditions that the key is valid. For an access token, that includes its client.

@@ -184,7 +184,8 @@ impl Leases {
             }
             let (most, most_mib) = (Self::WITHIN_MAX, Self::WITHIN_BYTES_MAX >> 20);
             if others >= most || bytes >= Self::WITHIN_BYTES_MAX {
-                let reason = format!("at most {most} lie there at once, with at most {most_mib} MiB in all");
+                let reason =
+                    format!("a token can store at most {most} entries and {most_mib} MiB; delete some first");
                 return Err(OperationError::Invalid(reason));
             }
         }

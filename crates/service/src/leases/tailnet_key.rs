@@ -192,7 +192,7 @@ impl Leases {
         rights: TailnetRights,
         deadline: Instant,
     ) -> Result<Granted<AccessToken>, OperationError> {
-        let most = (self.keys_max, "access tokens that live");
+        let most = (self.keys_max, "valid access tokens");
         self.check_room_for::<AccessToken>(&self.room_for_tokens, most, deadline)
             .await?;
         let names = ApiKey::tailnet_names(TailnetPrefix::Api);

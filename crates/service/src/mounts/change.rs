@@ -297,7 +297,7 @@ fn check_place(path: &str, engine: Engine, to_do: &str) -> Result<(), OperationE
 fn check_path(path: &str) -> Result<(), OperationError> {
     let parts = path.strip_suffix('/').unwrap_or_default();
     if parts.split('/').any(|part| matches!(part, "" | "." | "..")) {
-        let reason = format!("path {path:?} has an empty part, or one that stands for another");
+        let reason = format!("path {path:?} cannot have an empty, `.` or `..` segment");
         return Err(invalid(reason));
     }
     if path.len() > PATH_BYTES_MAX {
@@ -307,7 +307,7 @@ fn check_path(path: &str) -> Result<(), OperationError> {
         return Err(invalid("path cannot contain non-printable characters"));
     }
     if parts.split('/').any(|part| part.trim() != part) {
-        return Err(invalid("no part of a path begins or ends with a space"));
+        return Err(invalid("path segments cannot begin or end with a space"));
     }
     Ok(())
 }
@@ -316,6 +316,7 @@ fn check_size(mount: &Mount) -> Result<(), OperationError> {
     if mount.write().len() <= MOUNT_BYTES_MAX {
         return Ok(());
     }
-    let reason = format!("what is said of the mount has more than {MOUNT_BYTES_MAX} bytes");
+    let reason =
+        format!("the mount's description, options and settings have more than {MOUNT_BYTES_MAX} bytes");
     Err(invalid(reason))
 }

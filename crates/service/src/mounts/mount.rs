@@ -406,7 +406,7 @@ impl Mount {
         }
         StorePath {
             namespace: home.clone(),
-            store: StoreName::new(self.accessor.as_str()).expect("accessors are short and plain"),
+            store: StoreName::new(self.accessor.as_str()).expect("accessors are valid store names"),
         }
     }
 

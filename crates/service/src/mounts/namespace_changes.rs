@@ -183,7 +183,9 @@ impl super::table::MountTable {
             .filter(|part| !part.is_empty())
             .count();
         if depth >= DEPTH_MAX {
-            return Err(invalid(format!("namespaces lie at most {DEPTH_MAX} deep")));
+            return Err(invalid(format!(
+                "namespaces can be nested at most {DEPTH_MAX} deep"
+            )));
         }
         Ok(())
     }

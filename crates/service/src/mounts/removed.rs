@@ -187,7 +187,12 @@ impl Mounts {
             let restorable = restorable.ok_or(OperationError::NotFound)?;
             let namespace = self.namespace_in(draft, &restorable.namespace)?;
             let namespace = namespace.filter(|namespace| namespace.home.as_str() == removed.home);
-            let gone = || invalid(format!("its namespace {:?} is gone", restorable.namespace));
+            let gone = || {
+                invalid(format!(
+                    "the mount cannot be restored because its namespace {:?} was deleted",
+                    restorable.namespace
+                ))
+            };
             let namespace = namespace.ok_or_else(gone)?;
             mount_table(draft, &namespace)?.check_free(&restorable.path)?;
             self.mount_at(draft, &namespace, &restorable.path, restorable.mount.clone())?;

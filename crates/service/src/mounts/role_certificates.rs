@@ -120,8 +120,8 @@ impl RoleCertificates {
             if written != present.write() {
                 if written.len() > BYTES_MAX && next.0.len() > present.0.len() {
                     return Err(invalid(format!(
-                        "certificate: the roles of this mount name certificates of more than {BYTES_MAX} bytes that are \
-                         called the same; name the authority that signs them"
+                        "certificate: this mount's roles trust more than {BYTES_MAX} bytes of certificates \
+                         with the same subject; trust the CA that signs them instead"
                     )));
                 }
                 draft.put(home, &own, &next)?;
@@ -330,7 +330,7 @@ mod tests {
         assert!(HandshakeCertificates::read(&written) == Some(HandshakeCertificates(vec![certificate])));
         assert!(
             HandshakeCertificates::read(b"\x01\x02\x00").is_none(),
-            "a later build's"
+            "a newer format is rejected"
         );
     }
 }

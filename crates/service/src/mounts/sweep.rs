@@ -57,7 +57,7 @@ pub async fn sweep(mounts: Weak<Mounts>, cluster_name: String, node_name: String
     let mut runner = JobRunner::new(mounts, CLEAN_UP);
     while let Some(run) = runner.next_run().await {
         if let Err(error) = run.owner.destroy_due(&caller, RESTORABLE + run.delay).await {
-            tracing::warn!(target: LOG_TARGET, %error, "what was stored in removed mounts is destroyed later");
+            tracing::warn!(target: LOG_TARGET, %error, "failed to destroy the data of removed mounts; will retry");
         }
     }
 }
@@ -210,7 +210,7 @@ impl Mounts {
     async fn empty(&self, caller: &Caller, store: &StorePath) -> Result<(), OperationError> {
         // Other APIs use the default mount's store too, so it is never destroyed, whatever the record says.
         if *store == StorePath::setec() {
-            tracing::error!(target: LOG_TARGET, "setec's secrets are never destroyed with a mount");
+            tracing::error!(target: LOG_TARGET, "skipped destroying the default mount's secrets: they are never destroyed with a mount");
             return Ok(());
         }
         let Place { namespace, store, .. } = self.sealer.keyring()?.store_place(store);

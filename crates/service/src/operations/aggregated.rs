@@ -80,7 +80,7 @@ impl AggregatedEntries {
     /// Counts a denial that cannot get its own entry now. If too many callers are tracked, it is only logged.
     pub(super) fn share_refusal(&self, caller: &Caller, action: Action, subject: Subject<'_>) {
         if !self.share(Kind::Refusals, caller, action, subject) {
-            tracing::warn!(target: LOG_TARGET, "a refusal could not be counted: too many callers are refused");
+            tracing::warn!(target: LOG_TARGET, "a denial was not audited because too many callers are being denied");
         }
     }
 
@@ -189,7 +189,7 @@ impl Operations {
             let taken = take(&mut self.shared.of(kind));
             for shared in taken {
                 if let Err(error) = self.write_one(kind, &shared, deadline).await {
-                    tracing::warn!(target: LOG_TARGET, %error, ?kind, attempts = shared.attempts, "could not be recorded yet");
+                    tracing::warn!(target: LOG_TARGET, %error, ?kind, attempts = shared.attempts, "failed to write an aggregated audit entry; will retry");
                     self.shared.of(kind).put_back(shared, Instant::now());
                 }
             }
@@ -205,7 +205,7 @@ impl Operations {
         let taken = take(&mut self.shared.equal_looks());
         for look in taken {
             if let Err(error) = self.write_look(&look, deadline).await {
-                tracing::warn!(target: LOG_TARGET, %error, attempts = look.record.attempts, "looks could not be recorded yet");
+                tracing::warn!(target: LOG_TARGET, %error, attempts = look.record.attempts, "failed to audit aggregated metadata reads; will retry");
                 self.shared.equal_looks().put_back(look, Instant::now());
             }
         }

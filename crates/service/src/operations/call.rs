@@ -200,7 +200,7 @@ impl<'a> Call<'a> {
             let answer = self.propose(refusing).await?;
             // The audit log is full. The denial is aggregated and written when there is space again.
             if let Err(refusal) = outcome(answer.outcome)? {
-                tracing::warn!(target: LOG_TARGET, %refusal, "a refusal could not be recorded yet");
+                tracing::warn!(target: LOG_TARGET, %refusal, "failed to audit a denial; will retry in an aggregated entry");
                 self.operations
                     .shared
                     .share_refusal(self.caller, self.action, self.subject);
@@ -374,7 +374,7 @@ pub fn outcome(outcome: Outcome) -> Result<Result<Done, Refusal>, OperationError
 
 /// The error for a result that does not fit the proposed operation.
 pub fn unexpected_answer() -> OperationError {
-    OperationError::Damaged("the cluster gave an answer of another kind".to_owned())
+    OperationError::Damaged("the state machine returned an unexpected result".to_owned())
 }
 
 /// Refers to whichever secret has this name key.

@@ -124,11 +124,14 @@ mod tests {
                     .count()
             })
             .collect();
-        assert_eq!(taken[0], 100, "a tenth of them at once");
+        assert_eq!(taken[0], 100, "the burst is a tenth of the limit");
         for day in taken.windows(24 * 60) {
             assert!(day.iter().sum::<usize>() <= 1_100);
         }
-        assert!(taken.iter().sum::<usize>() >= 2_090, "and no fewer than it may");
+        assert!(
+            taken.iter().sum::<usize>() >= 2_090,
+            "the full allowance is available"
+        );
 
         let wait = loop {
             if let Err(wait) = records.take(&alice, minute(minutes_of_two_days)) {
@@ -139,11 +142,11 @@ mod tests {
         let later = minute(minutes_of_two_days) + wait + Duration::from_millis(1);
         assert!(
             records.take(&alice, later).is_ok(),
-            "it is told when to come back"
+            "the error has the retry delay"
         );
         assert!(
             records.take(&"cn:bob".parse().unwrap(), began).is_ok(),
-            "others are unhurt"
+            "other callers are not affected"
         );
     }
 }

@@ -147,7 +147,7 @@ impl Call<'_> {
             Ok(())
         } else {
             Err(OperationError::Damaged(
-                "another secret lies at this secret's place".to_owned(),
+                "the secret stored under this name has a different name".to_owned(),
             ))
         }
     }

@@ -45,7 +45,7 @@ pub enum OperationError {
     #[error("check-and-set: another version is active")]
     CheckAndSet,
     /// The secret or its mount requires check-and-set for every write.
-    #[error("check-and-set is required: a write has to say which version it follows")]
+    #[error("check-and-set is required: the write must name the active version")]
     CheckAndSetRequired,
     /// The metadata exceeds its size limit.
     #[error("the metadata has {size_bytes} bytes; at most {limit_bytes} are allowed")]
@@ -57,7 +57,7 @@ pub enum OperationError {
     #[error("{0}")]
     PreconditionFailed(String),
     /// The caller's permissions kept changing, so the request could not be authorized in time.
-    #[error("the caller's rights are being changed; try again")]
+    #[error("the caller's permissions are being changed; try again")]
     JudgedAnew,
     /// The secret is protected.
     #[error("the secret is protected")]
@@ -67,7 +67,7 @@ pub enum OperationError {
     AlreadyExists,
     /// The destination name already had versions with some of the same numbers. A client that polls it would
     /// mistake one value for another.
-    #[error("another secret had versions of the same numbers under that name")]
+    #[error("another secret already used the same version numbers under that name")]
     NumbersOverlap,
     /// The secret is soft-deleted and can be restored.
     #[error("the secret is deleted; it can still be restored")]
@@ -79,7 +79,7 @@ pub enum OperationError {
     #[error("the secret can no longer be restored")]
     NotRestorable,
     /// A concurrent request changed the secret.
-    #[error("the secret is being changed by others; try again")]
+    #[error("the secret is being changed concurrently; try again")]
     Changing,
     /// Secret reads are rejected while the audit log is at its limit.
     #[error("the audit log is full; `conclave audit limit` raises its limit")]
@@ -104,7 +104,7 @@ pub enum OperationError {
     RateLimited { retry_after: Duration },
     /// The caller is over its daily limit of audit entries.
     #[error(
-        "this caller makes more audit records a day than it may on this node \
+        "this caller is over its daily limit of audit entries on this node \
          (limits.audit_records_per_day_per_principal); try again in {} s",
         retry_after.as_secs().max(1)
     )]
@@ -157,7 +157,9 @@ impl From<Refusal> for OperationError {
             Refusal::AuditFull => Self::AuditFull,
             Refusal::TooLate => Self::OutcomeUnknown,
             Refusal::TooManyVersions { .. } | Refusal::AnswerTooLarge => Self::Invalid(refusal.to_string()),
-            Refusal::Malformed(reason) => Self::Damaged(format!("the cluster refused our command: {reason}")),
+            Refusal::Malformed(reason) => Self::Damaged(format!(
+                "the state machine rejected a malformed command: {reason}"
+            )),
             Refusal::AlreadyExists => Self::AlreadyExists,
             Refusal::NumbersOverlap => Self::NumbersOverlap,
             Refusal::NotRestorable => Self::NotRestorable,

@@ -93,7 +93,7 @@ mod tests {
         assert_eq!(
             turns.callers.lock().unwrap().len(),
             1,
-            "who has no turn is forgotten"
+            "callers without a permit are removed"
         );
     }
 }

@@ -149,7 +149,10 @@ mod tests {
             admission.admit(&a, now),
             Err(OperationError::RateLimited { .. })
         ));
-        assert!(admission.admit(&principal("b"), now).is_ok(), "others are unhurt");
+        assert!(
+            admission.admit(&principal("b"), now).is_ok(),
+            "other callers are not affected"
+        );
         drop(permits);
         assert!(admission.admit(&a, now).is_ok());
     }
@@ -164,7 +167,7 @@ mod tests {
         assert_eq!(
             admitted(began + Duration::from_secs(60)),
             5,
-            "a rest saves up one second's worth"
+            "an idle caller accumulates one second of requests"
         );
     }
 

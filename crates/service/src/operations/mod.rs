@@ -192,7 +192,7 @@ impl Operations {
             tracing::error!(
                 target: LOG_TARGET,
                 attempts = dropped,
-                "this node stops before these refusals and looks at the status were recorded"
+                "the node is stopping with denials and reads that were not audited"
             );
         }
     }

@@ -81,7 +81,7 @@ impl Operations {
         }));
         match timeout_at(deadline, reading).await {
             Err(_) => Err(OperationError::Overloaded),
-            Ok(Err(_)) => Err(OperationError::Damaged("the reading was interrupted".to_owned())),
+            Ok(Err(_)) => Err(OperationError::Damaged("the query was interrupted".to_owned())),
             Ok(Ok(read)) => Ok(read?),
         }
     }
@@ -219,7 +219,7 @@ impl Operations {
                 Err(_) => self.shared.share_look(caller, action, subject),
             };
         if let Err(error) = recorded {
-            tracing::error!(target: LOG_TARGET, %error, what, "what this node did could not be recorded");
+            tracing::error!(target: LOG_TARGET, %error, what, "failed to audit an action of this node");
         }
     }
 
@@ -243,7 +243,7 @@ impl Operations {
     ) -> Result<(), OperationError> {
         match recording {
             Recording::WhenPossible if caller.grants.allows_cluster(Right::Operate) => {
-                tracing::info!(target: LOG_TARGET, what, api = %caller.api, "operated while sealed; recorded once unsealed");
+                tracing::info!(target: LOG_TARGET, what, api = %caller.api, "served an operator request while sealed; it will be audited after unsealing");
                 self.shared
                     .share_look(caller, Action::Operate, Subject::Other(what))
             }
@@ -275,9 +275,9 @@ impl Operations {
             }
             .await;
             if let Err(error) = recorded {
-                tracing::warn!(target: LOG_TARGET, %error, "a look at the status could not be recorded yet");
+                tracing::warn!(target: LOG_TARGET, %error, "failed to audit a status read; will retry in an aggregated entry");
                 if let Err(error) = shared.share_look(&caller, action, subject.subject()) {
-                    tracing::error!(target: LOG_TARGET, %error, "a look at the status could not be recorded");
+                    tracing::error!(target: LOG_TARGET, %error, "failed to audit a status read");
                 }
             }
         };

@@ -58,7 +58,8 @@ impl Operations {
                 let proof = view.audit_tree()?.prove_consistency(old_size, size)?;
                 let none = || {
                     OperationError::Invalid(format!(
-                        "previous_size: the log has {size} records, and cannot prove that it continues one of {old_size}"
+                        "previous_size: the audit log has {size} entries and cannot prove consistency with \
+                         a log of {old_size}"
                     ))
                 };
                 Some(proof.ok_or_else(none)?)
@@ -136,7 +137,9 @@ impl Operations {
         self.cluster.read_barrier(deadline).await?;
         let size = self.cluster.view().audit_tree()?.size();
         if records > size {
-            return Err(OperationError::Invalid(format!("records: the log has {size}")));
+            return Err(OperationError::Invalid(format!(
+                "records: the audit log has only {size} entries"
+            )));
         }
         let operation = Operation::NoteArchived { records };
         self.wait_until_known(&operation, deadline).await?;
@@ -203,7 +206,8 @@ impl Operations {
             // There is no view if the outcome came from an earlier attempt, or many checkpoints followed.
             // Then propose again.
             if let Some(view) = self.cluster.view_of_roots(entry) {
-                let missing = || OperationError::Damaged("the roots of the audit were not kept".to_owned());
+                let missing =
+                    || OperationError::Damaged("the audit log's Merkle roots were not saved".to_owned());
                 let roots = view.kept_roots(entry)?.ok_or_else(missing)?;
                 #[cfg(feature = "planted-faults")]
                 let roots = forked(roots);

@@ -192,7 +192,8 @@ impl Operations {
             return Ok(());
         }
         Err(OperationError::Invalid(format!(
-            "the namespace has {RECORDS_MAX} records that decide rights, as many as there may be"
+            "the namespace has reached its limit of {RECORDS_MAX} policies, mounts and other authorization \
+             records; delete some first"
         )))
     }
 }

@@ -22,7 +22,7 @@ pub(super) async fn record(operations: Weak<Operations>) {
         match operations.record_founding().await {
             Ok(()) => return,
             Err(error) => {
-                tracing::debug!(target: LOG_TARGET, %error, "how this cluster was founded is not recorded yet")
+                tracing::debug!(target: LOG_TARGET, %error, "failed to audit this cluster's restore or recovery; will retry")
             }
         }
         drop(operations);
@@ -43,7 +43,7 @@ impl Operations {
         tracing::warn!(
             target: LOG_TARGET,
             note,
-            "this cluster was founded on the state of another, which is recorded now"
+            "this cluster was created by a restore or recovery, which is now audited"
         );
         Ok(self.cluster.founding_is_recorded()?)
     }

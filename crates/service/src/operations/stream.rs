@@ -94,7 +94,7 @@ impl Operations {
             Streamed::Changes => "event stream closed",
         });
         if let Err(error) = self.shared.share_look(caller, streamed.action(), subject) {
-            tracing::warn!(target: LOG_TARGET, %error, "the end of a stream could not be recorded");
+            tracing::warn!(target: LOG_TARGET, %error, "failed to audit the closing of a stream");
         }
     }
 }

@@ -63,7 +63,7 @@ pub async fn sweep(operations: Weak<Operations>) {
     let mut runner = JobRunner::new(operations, CLEAN_UP);
     while let Some(run) = runner.next_run().await {
         if let Err(error) = run.owner.destroy_overdue(run.delay).await {
-            tracing::warn!(target: LOG_TARGET, %error, "what can no longer be restored is destroyed later");
+            tracing::warn!(target: LOG_TARGET, %error, "failed to destroy soft-deleted data after its recovery period; will retry");
         }
     }
 }

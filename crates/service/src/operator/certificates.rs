@@ -37,8 +37,7 @@ impl Operator {
             .await?;
         let revocations = self.revocations.clone();
         let reading = tokio::task::spawn_blocking(in_current_span(move || revocations.all())).await;
-        let revoked =
-            reading.map_err(|_| OperationError::Damaged("the reading was interrupted".to_owned()))?;
+        let revoked = reading.map_err(|_| OperationError::Damaged("the query was interrupted".to_owned()))?;
         Ok(KnownCertificates {
             revoked: revoked?,
             shown: self.revocations.certificates().all_shown(),
@@ -73,7 +72,7 @@ impl Operator {
             self.record(caller, &format!("{what}, held back"), Recording::Required)
                 .await?;
             return Err(OperatorError::Conflict(format!(
-                "{reason}. Nothing was done; repeat it with --yes if it shall be so"
+                "{reason}. Nothing was done; repeat it with --yes to revoke it anyway"
             )));
         }
         self.record(caller, &what, Recording::Required).await?;
@@ -83,7 +82,7 @@ impl Operator {
             RevokeError::Refused(refusal) => OperationError::from(refusal).into(),
             RevokeError::TooMany | RevokeError::TooManyStrange => OperatorError::Conflict(error.to_string()),
         })?;
-        tracing::warn!(target: LOG_TARGET, %fingerprint, "a certificate is revoked");
+        tracing::warn!(target: LOG_TARGET, %fingerprint, "revoked a certificate");
         Ok((name, !newly))
     }
 }
@@ -91,10 +90,11 @@ impl Operator {
 /// The reason to hold back a revocation, if the certificate is in use.
 fn in_use(is_own: bool, shown: Option<&ShownCertificate>) -> Option<&'static str> {
     if is_own {
-        return Some("this is the certificate that you call with: you will be refused from then on");
+        return Some("this is the certificate that you call with: revoking it locks you out");
     }
     let is_nodes = shown.is_some_and(|shown| shown.open > 0 && !matches!(shown.by, ShownBy::Client(_)));
     is_nodes.then_some(
-        "a node uses this certificate now: give it a new one first, or it will be cut off from the others",
+        "a node uses this certificate now: give it a new one first, or it will lose its connections to the \
+         other nodes",
     )
 }

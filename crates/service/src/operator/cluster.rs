@@ -103,7 +103,11 @@ impl Operator {
         let mut status = self.cluster.status();
         let is_committed =
             status.wait_for(|status| status.raft.members_committed && status.raft.members.contains_key(&id));
-        let late = |_| OperateError::Unfinished(format!("{name} is {id} once a majority knows it"));
+        let late = |_| {
+            OperateError::Unfinished(format!(
+                "{name} becomes member {id} once a quorum has committed the change"
+            ))
+        };
         drop(timeout_at(deadline, is_committed).await.map_err(late)?);
         Ok(id)
     }
@@ -165,7 +169,7 @@ impl Operator {
             .await
             .members;
         if members.values().filter(|member| member.voter).count() < 2 {
-            let reason = "no other node votes: none could lead in this one's place";
+            let reason = "cannot transfer leadership: the cluster has no other voter";
             return Err(OperatorError::Conflict(reason.to_owned()));
         }
         Ok(self.cluster.transfer_leadership(to, record, deadline).await?)
@@ -217,7 +221,7 @@ fn meant(members: &BTreeMap<RaftId, Member>, called: &str) -> Result<RaftId, Ope
         [id] => Ok(id),
         [] => Err(OperatorError::Conflict(format!("no member is called {called:?}"))),
         _ => Err(OperatorError::Conflict(format!(
-            "several members are called {called:?}, by their names or ids: name one by what is its alone"
+            "several members are called {called:?} by name or ID; use a name or ID that only one of them has"
         ))),
     }
 }

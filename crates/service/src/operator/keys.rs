@@ -74,8 +74,12 @@ impl Operator {
         })?;
         let found = self.mounts.find(namespace.as_str(), "", deadline).await?;
         let found = found.filter(|found| found.namespace.path == namespace);
-        let found =
-            found.ok_or_else(|| invalid("project: there is no such namespace as is configured for it"))?;
+        let found = found.ok_or_else(|| {
+            invalid(
+                "project: no such namespace exists; create it, or correct scaleway.projects in the node's \
+                 configuration",
+            )
+        })?;
         let only_mounts = self.mounts_of_key(caller, &namespace, new.permission, deadline);
         let only_mounts = only_mounts.await?;
         let (root, names) = (NamespacePath::root(), ApiKey::scaleway_names());
@@ -178,7 +182,7 @@ impl Operator {
         let invalid = |reason: String| Err(OperationError::Invalid(reason));
         let lifetime = new.lifetime.unwrap_or(ApiKey::TAILNET_LIFETIME_MAX);
         if lifetime > ApiKey::TAILNET_LIFETIME_MAX || lifetime.as_secs() == 0 {
-            return invalid("ttl_ms: a key lives for a second at least, and for 90 days at most".to_owned());
+            return invalid("ttl_ms: must be at least 1 second and at most 90 days".to_owned());
         }
         if let Err(reason) = ApiKey::check_description(&new.description) {
             return invalid(format!("description: {reason}"));

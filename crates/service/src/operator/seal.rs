@@ -58,7 +58,8 @@ impl Operator {
     pub async fn rekey(&self, caller: &Caller, key_file: PathBuf) -> Result<SealStanding, OperatorError> {
         self.record(caller, "seal rekey", Recording::Required).await?;
         if self.shared_seal().is_some() {
-            let reason = "shares open this cluster, no key file does: `vault operator rekey` replaces them";
+            let reason = "this cluster is unsealed with Shamir shares, not a key file; \
+                          replace them with `vault operator rekey`";
             return Err(OperatorError::Conflict(reason.to_owned()));
         }
         let in_use = self.sealer.status().borrow().seal_key_id.clone();

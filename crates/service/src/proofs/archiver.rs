@@ -104,7 +104,7 @@ impl Archiver {
                 }
                 Ok(None) => waiting = None,
                 Err(error) => {
-                    tracing::error!(target: LOG_TARGET, %error, "it cannot be read how much of the audit is archived")
+                    tracing::error!(target: LOG_TARGET, %error, "failed to read the audit archive's progress")
                 }
             }
         }
@@ -156,16 +156,16 @@ impl Archiver {
                 missing: Some(missing),
                 ..
             })) => {
-                tracing::error!(target: LOG_TARGET, ?missing, "audit records were pruned before they were archived")
+                tracing::error!(target: LOG_TARGET, ?missing, "audit entries were pruned before they were archived")
             }
             Ok(Ok(archived)) => {
-                tracing::debug!(target: LOG_TARGET, records = archived.records, "the audit is archived")
+                tracing::debug!(target: LOG_TARGET, records = archived.records, "archived the audit log")
             }
             Ok(Err(error)) => {
-                tracing::error!(target: LOG_TARGET, %error, "the audit is not archived; it is tried again")
+                tracing::error!(target: LOG_TARGET, %error, "failed to archive the audit log; will retry")
             }
             Err(error) => {
-                tracing::error!(target: LOG_TARGET, %error, "archiving was interrupted; it is tried again")
+                tracing::error!(target: LOG_TARGET, %error, "archiving was interrupted; will retry")
             }
         }
     }
@@ -184,15 +184,16 @@ impl ArchiveSource for OwnAudit {
         // Another node may have archived more than this one has applied.
         self.runtime.block_on(cluster.read_barrier(deadline))?;
         let view = cluster.view();
-        let missing = || OperationError::Damaged("the roots of the audit are gone".to_owned());
+        let missing = || OperationError::Damaged("the audit log's Merkle roots are missing".to_owned());
         let (entry, roots) = view.newest_roots(1)?.pop().ok_or_else(missing)?;
         let consistency = match previous_size {
             Some(old_size) => {
                 let proof = view.audit_tree()?.prove_consistency(old_size, roots.size)?;
                 let other = || {
                     OperationError::Invalid(format!(
-                        "the folder has an archive of another log, or of this one before it was restored: {old_size} \
-                         records, and the log has {}",
+                        "the archive directory belongs to another log, or to this one before a restore: it \
+                         has {old_size} entries, and the log has {}; set audit.archive to an empty \
+                         directory",
                         roots.size
                     ))
                 };

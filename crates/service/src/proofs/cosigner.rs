@@ -64,7 +64,7 @@ impl Cosigner {
                 match compared {
                     Ok(()) => pending().await,
                     Err(error) => {
-                        tracing::warn!(target: LOG_TARGET, %error, "the audit's newest checkpoint could not be signed or compared yet");
+                        tracing::warn!(target: LOG_TARGET, %error, "failed to sign or compare the newest audit checkpoint; will retry");
                         // Each attempt adds an entry to the Raft log.
                         let is_full = matches!(error, OperationError::AuditFull);
                         sleep(if is_full { PAUSE_WHILE_FULL } else { TIMEOUT }).await;
@@ -99,7 +99,7 @@ impl Cosigner {
     fn sign_newest(&self, keyring: &Keyring) -> Result<Option<Command>, OperationError> {
         let mut signed = self.sign_with_key(keyring);
         if let Err(error @ SignError::Forgotten { .. }) = &signed {
-            tracing::warn!(target: LOG_TARGET, %error, "this node was away for long, and gets a new key for the audit's checkpoints");
+            tracing::warn!(target: LOG_TARGET, %error, "this node was down for a long time and gets a new key for signing audit checkpoints");
             NodeKey::discard(&self.data_dir)?;
             signed = self.sign_with_key(keyring);
         }
@@ -110,8 +110,8 @@ impl Cosigner {
                 tracing::error!(
                     target: LOG_TARGET,
                     %error,
-                    "this node signs no checkpoint: the audit's history was changed. If that is as it should be, remove \
-                     {}: the node gets a new key, and the audit says so",
+                    "this node signs no checkpoint because the audit log's history was changed. If that is \
+                     expected, remove {}: the node then gets a new key, and that is audited",
                     self.data_dir.join(NodeKey::FILE).display()
                 );
                 metrics::count_audit_fork();
@@ -181,7 +181,7 @@ impl Cosigner {
                 target: LOG_TARGET,
                 node,
                 entry,
-                "a node signed another history of the audit than this node has"
+                "another node signed a different audit history than this node has"
             );
             metrics::count_audit_fork();
         }

@@ -80,7 +80,7 @@ impl Batch {
             Some(first) => (after, first),
             None => {
                 let oldest = view.audit(&everything, None, 1, false)?.records;
-                let missing = || io::Error::other("a record of the audit is missing");
+                let missing = || io::Error::other("an audit entry is missing");
                 let (oldest, _) = oldest.first().ok_or_else(missing)?;
                 (tree.leaf_of(*oldest)?.ok_or_else(missing)?, *oldest)
             }

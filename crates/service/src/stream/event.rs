@@ -155,5 +155,5 @@ fn numbered(number: u64, event: &impl Serialize) -> String {
 
 /// Serializes an event on one line, as server-sent events require.
 fn json(event: &impl Serialize) -> String {
-    serde_json::to_string(event).expect("our events always have a JSON form")
+    serde_json::to_string(event).expect("events always serialize to JSON")
 }

@@ -120,7 +120,11 @@ mod tests {
         drop(first);
         let _fifth = open("e").unwrap();
         drop(others);
-        assert_eq!(streams.state().by_principal.len(), 2, "who has none is forgotten");
+        assert_eq!(
+            streams.state().by_principal.len(),
+            2,
+            "principals without a stream are removed"
+        );
         assert!(OpenStreams::new(1).open(&"cn:a".parse().unwrap()).is_ok());
     }
 

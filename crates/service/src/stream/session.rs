@@ -173,7 +173,7 @@ impl Telling {
         let left = match asked.await {
             Ok(time_ms) => Duration::from_millis(until_ms.saturating_sub(time_ms)),
             Err(error) => {
-                tracing::debug!(target: LOG_TARGET, %error, "whether a stream is at its end is asked again");
+                tracing::debug!(target: LOG_TARGET, %error, "failed to check a stream's end time; will retry");
                 TIMEOUT
             }
         };
@@ -383,7 +383,7 @@ fn reason(error: &OperationError) -> ClosingReason {
         OperationError::Sealed { .. } => ClosingReason::Sealed,
         OperationError::Stopping => ClosingReason::Stopping,
         error => {
-            tracing::warn!(target: LOG_TARGET, %error, "a stream ends: its records cannot be read");
+            tracing::warn!(target: LOG_TARGET, %error, "closing a stream because its audit entries cannot be read");
             ClosingReason::Unavailable
         }
     }

@@ -114,7 +114,7 @@ impl Source {
         let (view, keyring, commitments) = (view.clone(), keyring.clone(), self.commitments.clone());
         let read = move || Batch::read(&view, (&keyring, &commitments), after, most);
         let read = tokio::task::spawn_blocking(in_current_span(read)).await;
-        let read = read.map_err(|_| OperationError::Damaged("the reading was interrupted".to_owned()))?;
+        let read = read.map_err(|_| OperationError::Damaged("the query was interrupted".to_owned()))?;
         Ok(read?)
     }
 }

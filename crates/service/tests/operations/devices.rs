@@ -103,7 +103,7 @@ impl Joins {
     ) -> DeviceCertificate {
         match self.join(key, public_key, name).await {
             Ok(Joined::Admitted(certificate)) => certificate,
-            other => panic!("{name} was not let in: {other:?}"),
+            other => panic!("{name} was not admitted: {other:?}"),
         }
     }
 
@@ -169,7 +169,7 @@ async fn a_single_use_key_enrolls_one_device_and_retries_succeed_on_every_node()
         }
     }
     let [(winner, certificate)] = &let_in[..] else {
-        panic!("{} were let in", let_in.len());
+        panic!("{} were admitted", let_in.len());
     };
     assert_eq!(in_vain, 15);
     for edge in &edges {
@@ -191,7 +191,7 @@ async fn a_single_use_key_enrolls_one_device_and_retries_succeed_on_every_node()
     };
     assert!(is_told(Action::Put, &["device", &certificate.device]));
     assert!(is_told(Action::Redeem, &[&key_id, &certificate.device]));
-    assert!(is_told(Action::Login, &[&key_id]), "who came too late");
+    assert!(is_told(Action::Login, &[&key_id]), "a device that lost the race");
 }
 
 /// A device that retries after more than an hour keeps its identity and gets a new certificate.
@@ -319,7 +319,7 @@ async fn a_device_has_no_permissions_until_approved() {
     let joins = Joins::of(&node, settings).await;
     let ((key, key_id), machine) = (joins.key(once()).await, key_pair());
     let Ok(Joined::Waiting { device }) = joins.join(&key, &machine, "a").await else {
-        panic!("it was let in at once");
+        panic!("it was admitted without approval");
     };
     assert!(!joins.may_do_something(&device).await);
     let polled = joins.join(&key, &machine, "a").await.unwrap();
@@ -352,7 +352,7 @@ async fn a_device_has_no_permissions_until_approved() {
     let renew = async || joins.devices.renew(&itself, &next, deadline()).await.unwrap();
     let renewed = renew().await;
     assert_ne!(renewed, certificate);
-    assert_eq!(renew().await, renewed, "whoever lost the answer asks again");
+    assert_eq!(renew().await, renewed, "a retry gets the same result");
     let withdrawn = joins
         .devices
         .approve(&root(), &device, false, deadline())
@@ -515,7 +515,7 @@ async fn the_number_of_devices_is_limited() {
 
 /// Devices are not cached, so only the duration of a listing grows with their number.
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "it makes a hundred thousand devices first, which takes minutes"]
+#[ignore = "it first creates 100,000 devices, which takes minutes"]
 async fn each_page_of_a_hundred_thousand_devices_is_listed_within_the_timeout() {
     const DEVICES: usize = 100_000;
     let node = OneNode::start().await;

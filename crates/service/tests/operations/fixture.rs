@@ -99,7 +99,10 @@ impl Edge {
     pub async fn wait(&self, condition: impl Fn(&SealStatus) -> bool) -> SealStatus {
         let mut status = self.sealer.status();
         let found = timeout(PATIENCE, status.wait_for(|status| condition(status))).await;
-        found.expect("the seal never came to stand so").unwrap().clone()
+        found
+            .expect("the seal never reached the expected status")
+            .unwrap()
+            .clone()
     }
 
     /// Wraps the keyring with the key in this file, and returns that key's ID.

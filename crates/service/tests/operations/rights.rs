@@ -199,7 +199,7 @@ async fn the_audit_log_shows_reads_and_denials() {
     assert_eq!(
         readings.len(),
         4,
-        "every reading of the log is recorded, this one included"
+        "every audit query is audited, including this one"
     );
 }
 

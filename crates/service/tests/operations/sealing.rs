@@ -579,7 +579,7 @@ pub async fn ended(edge: Edge) {
     drop(edge);
     let patience = deadline();
     while sealer.strong_count() > 0 {
-        assert!(Instant::now() < patience, "the edge never ended");
+        assert!(Instant::now() < patience, "the service layer never stopped");
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
 }

@@ -185,7 +185,7 @@ async fn three_nodes_are_unsealed_sealed_and_rekeyed() {
     assert_eq!(
         edges[0].sealer.status().borrow().key_term,
         None,
-        "it stays closed"
+        "it stays sealed"
     );
 
     // Only the new shares unseal the sealed node, and every node after a restart.

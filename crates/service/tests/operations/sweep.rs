@@ -74,7 +74,7 @@ async fn a_new_leader_finishes_the_sweep() {
 
     let next = leader(&nodes).await;
     let (cluster, operations) = (&nodes[next].cluster, &edges[next].operations);
-    assert_eq!(patience(cluster), Duration::ZERO, "who leads does not wait");
+    assert_eq!(patience(cluster), Duration::ZERO, "the leader does not wait");
     let destroyed = operations.destroy_overdue(patience(cluster)).await.unwrap();
     assert!(destroyed > 0 && destroyed < SECRETS, "{destroyed}");
     assert_eq!((left(cluster, &gone), left(cluster, &[kept])), (0, 1));

@@ -71,7 +71,7 @@ async fn puts_number_and_activate_as_setec_does() {
     assert_eq!(
         put("three").await,
         (3, true, true),
-        "numbers are never used twice at a place"
+        "numbers are never reused under one name"
     );
 }
 
@@ -240,7 +240,7 @@ async fn listings_are_ordered_and_follow_every_change() {
             .map(|listed| listed.name.as_str().to_owned())
             .collect::<Vec<_>>()
     };
-    assert!(listed().await.is_empty(), "the keyring is nobody's secret");
+    assert!(listed().await.is_empty(), "the keyring is not listed as a secret");
     for name in ["b", "a/z", "ä", "a"] {
         edge.put(&root, name, "v").await.unwrap();
         assert!(
@@ -329,7 +329,7 @@ async fn a_secret_that_was_moved_without_keys_is_not_served_under_another_name()
         .unwrap();
     assert!(
         listed.is_empty(),
-        "names that do not open at their place are left out"
+        "secrets whose names do not match their name keys are omitted"
     );
 }
 
@@ -366,7 +366,7 @@ async fn concurrent_puts_at_two_nodes_agree() {
     assert_eq!(
         outcomes,
         [OutcomeKind::Done; 40],
-        "what was sealed again is no refusal"
+        "a put that was encrypted again is not audited as rejected"
     );
 }
 

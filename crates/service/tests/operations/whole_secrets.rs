@@ -306,7 +306,7 @@ async fn a_deleted_secret_is_restored_intact_while_its_name_is_free() {
     assert_eq!(
         written.version.version,
         version(4),
-        "no number is used twice at a place"
+        "numbers are never reused under one name"
     );
     api.rename(next, "b").await.ok().unwrap();
     let restored = api.change(a, Change::Restore).await.ok().unwrap();

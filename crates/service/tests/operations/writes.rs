@@ -183,7 +183,7 @@ async fn concurrent_patches_lose_no_update() {
     let failed = looks
         .filter(|record| record.outcome == OutcomeKind::NotFound)
         .count();
-    assert_eq!(failed, 1, "whoever looks for names in this way is recorded");
+    assert_eq!(failed, 1, "probing for names this way is audited");
 }
 
 #[tokio::test(flavor = "multi_thread")]

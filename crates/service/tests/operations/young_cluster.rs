@@ -132,6 +132,6 @@ async fn a_call_with_preconditions_waits_until_every_node_supports_them() {
     let until = deadline();
     while let Err(error) = put(&edge, deadline()).await {
         assert!(matches!(error, OperationError::NeedsUpgrade), "{error}");
-        assert!(Instant::now() < until, "the rules were never raised");
+        assert!(Instant::now() < until, "the state machine version never rose");
     }
 }

@@ -126,7 +126,7 @@ impl DeviceCallers {
 }
 
 fn principal(shown: &ShownDevice) -> Principal {
-    Principal::new(PrincipalKind::Device, shown.name.device()).expect("ids of machines are short and plain")
+    Principal::new(PrincipalKind::Device, shown.name.device()).expect("device IDs are valid principal names")
 }
 
 impl KnowsDevices for DeviceCallers {

@@ -247,7 +247,7 @@ impl SigningCa {
 }
 
 fn unusable(error: PkiError) -> OperationError {
-    OperationError::Damaged(format!("the certificate authority of machines: {error}"))
+    OperationError::Damaged(format!("the device CA is unusable: {error}"))
 }
 
 fn at(time_ms: u64) -> SystemTime {
@@ -362,7 +362,7 @@ mod tests {
         assert_eq!(read.earlier, authorities.earlier);
         assert!(
             Authorities::read(b"\x01\x02\x03new\x03key\x03\x00\x04").is_none(),
-            "a later build's"
+            "a newer format is rejected"
         );
     }
 }

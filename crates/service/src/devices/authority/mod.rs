@@ -86,7 +86,7 @@ impl DeviceAuthority {
             return Err(OperationError::Invalid(reason.to_owned()));
         }
         let name = DeviceName::new(&self.cluster_name, device);
-        let name = name.ok_or_else(|| OperationError::Damaged("no machine has such an ID".to_owned()))?;
+        let name = name.ok_or_else(|| OperationError::Damaged("the device ID is invalid".to_owned()))?;
         let authorities = match draft.get::<Authorities>(&root, Authorities::NAME)? {
             Some(present) if !present.are_due(now_ms) => present,
             present => {

@@ -89,7 +89,7 @@ pub(in crate::devices) async fn keep_node_keys(devices: Weak<Devices>, caller: &
             }
             let Some(devices) = devices.upgrade() else { return };
             if let Err(error) = devices.store_node_keys(caller, &now).await {
-                tracing::warn!(target: LOG_TARGET, %error, "the public keys of nodes are written down later");
+                tracing::warn!(target: LOG_TARGET, %error, "failed to store the nodes' public keys; will retry");
                 drop(devices);
                 sleep(PAUSE).await;
                 continue;
@@ -148,6 +148,6 @@ mod tests {
         let written = keys.write();
         assert_eq!(written.as_slice(), [&[1, 1, 1][..], &[7; 32]].concat());
         assert_eq!(NodeKeys::read(&written), Some(keys));
-        assert_eq!(NodeKeys::read(&[1, 2, 0]), None, "a later build's");
+        assert_eq!(NodeKeys::read(&[1, 2, 0]), None, "a newer format is rejected");
     }
 }

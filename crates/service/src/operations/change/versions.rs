@@ -53,7 +53,7 @@ impl ChangeAttempt<'_> {
     ) -> Result<ChangeResult, OperationError> {
         if versions.len() > CHANGED_VERSIONS_MAX {
             return Err(OperationError::Invalid(format!(
-                "{} versions are named; at most {CHANGED_VERSIONS_MAX} are changed at once",
+                "{} versions are named; at most {CHANGED_VERSIONS_MAX} can be changed in one request",
                 versions.len()
             )));
         }

@@ -26,12 +26,14 @@ impl ActiveValue {
     /// Fails if the derived value would lose this one's expiry or read limit.
     pub(super) fn check_limits(&self, gets_end: bool, gets_count: bool) -> Result<(), OperationError> {
         let lost = match (self.has_end && !gets_end, self.is_counted && !gets_count) {
-            (_, true) => "can be read only so often",
-            (true, _) => "ends at a time",
+            (_, true) => "has a read limit",
+            (true, _) => "has an expiry",
             (false, false) => return Ok(()),
         };
-        let reason =
-            format!("the present version {lost}, and what is made of it would not: write a whole value");
+        let reason = format!(
+            "the active version {lost}, which a value derived from it would lose; write a complete \
+                 value instead"
+        );
         Err(OperationError::Invalid(reason))
     }
 }

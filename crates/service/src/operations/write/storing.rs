@@ -352,7 +352,7 @@ impl Operations {
                 let version = version.view(put.version, applied.time_ms);
                 let facts = call.version_facts(name, secret, &version, applied).await;
                 facts.unwrap_or_else(|error| {
-                    tracing::warn!(target: LOG_TARGET, %secret, %error, "a write is answered without what is said of its version");
+                    tracing::warn!(target: LOG_TARGET, %secret, %error, "failed to read the version's metadata; the write's response omits it");
                     VersionFacts::new(&version, VersionMetadata::default(), applied.time_ms)
                 })
             }
@@ -363,7 +363,7 @@ impl Operations {
                 let sealed = record.metadata.as_ref();
                 let metadata = call.shown_metadata(name, secret, sealed, applied.index).await;
                 let metadata = metadata.unwrap_or_else(|error| {
-                    tracing::warn!(target: LOG_TARGET, %secret, %error, "a write is answered without what is said of its secret");
+                    tracing::warn!(target: LOG_TARGET, %secret, %error, "failed to read the secret's metadata; the write's response omits it");
                     SecretMetadata::default()
                 });
                 SecretFacts::new(name, &record.view(secret, Vec::new()), metadata)
