@@ -215,7 +215,7 @@ mod tests {
             (Action::Get, json!(RECOVERABLY), json!(RECOVERABLY), "read"),
         ] {
             let record = record(action, json!({ "name": name, "detail": detail }));
-            let access = record.access().expect("it is somebody's");
+            let access = record.access().expect("the entry has a caller");
             assert_eq!(access.purpose, purpose, "{action:?} {detail}");
             let wanted = AccessFilter {
                 purpose: Some(DELETE.to_owned()),

@@ -81,7 +81,11 @@ pub enum ArchiveError<E> {
     #[error("{}: {error}", path.display())]
     File { path: PathBuf, error: io::Error },
     /// The last bundle is invalid. Appending to it would let the cluster prune entries that no archive holds.
-    #[error("{}: nothing can follow it: {reason}. Put back what was there, or move it away", path.display())]
+    #[error(
+        "{}: cannot append to the archive because its last bundle is invalid: {reason}. Restore the \
+         original file, or move it away",
+        path.display()
+    )]
     Unfollowable { path: PathBuf, reason: String },
     /// The checkpoint's signatures do not verify. They cannot be added after the bundle is written.
     #[error("the newest checkpoint: {0}")]
@@ -89,8 +93,9 @@ pub enum ArchiveError<E> {
     /// The cluster considers more entries archived than this directory holds: its disk may be unmounted, or
     /// it is an old copy. Entries that only another archive holds may be pruned, and would leave a gap here.
     #[error(
-        "{}: it has {present} records, but {archived} are archived elsewhere: is its disk mounted, and is it the newest \
-         copy? After `conclave audit archive --begin` it is the one that counts",
+        "{}: this archive has {present} records, but {archived} are archived elsewhere. Check that \
+         its disk is mounted and that it is the newest copy. To continue with it anyway, run \
+         `conclave audit archive --begin`",
         folder.display()
     )]
     Elsewhere {
@@ -98,13 +103,16 @@ pub enum ArchiveError<E> {
         present: u64,
         archived: u64,
     },
-    #[error("records from number {0} on were pruned just now")]
+    #[error("records from number {0} on were pruned while they were being archived; try again")]
     Pruned(u64),
-    #[error("{}: others write the same bundles all the time", .0.display())]
+    #[error(
+        "{}: another process keeps writing the same bundles first; run only one archiver on this directory",
+        .0.display()
+    )]
     Contended(PathBuf),
-    #[error("what the cluster gave out is not what it signed: {0}")]
+    #[error("the records that the cluster returned do not match its signed checkpoint: {0}")]
     Unsound(Fault),
-    #[error("what was written cannot be read again: {0}")]
+    #[error("cannot read back the new bundle: {0}")]
     Unreadable(#[from] VerifyError),
 }
 
@@ -316,7 +324,7 @@ impl Archive {
             Err(error) => error.to_string(),
             Ok(report) => match (disqualifying_fault(&report).map(Fault::to_string), report.leaves) {
                 (Some(fault), _) => fault,
-                (None, None) => "it is no part of an archive".to_owned(),
+                (None, None) => "it is an export, not an archive bundle".to_owned(),
                 (None, Some(leaves)) => {
                     return Ok(Some(LastBundle {
                         path,

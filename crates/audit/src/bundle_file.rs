@@ -80,7 +80,9 @@ pub fn verify_bundle(
     let mut reports = verify_bundles(path, keys, previous, false)?;
     match (reports.pop(), reports.len()) {
         (Some(report), 0) => Ok(report),
-        _ => Err(VerifyError::NoBundle("there are several".to_owned())),
+        _ => Err(VerifyError::NoBundle(
+            "the file contains several bundles, but one was expected".to_owned(),
+        )),
     }
 }
 

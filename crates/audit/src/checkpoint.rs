@@ -56,18 +56,19 @@ pub struct CheckpointKey {
 #[derive(Debug, thiserror::Error)]
 pub enum CheckpointError {
     /// The text is not a checkpoint.
-    #[error("it is no checkpoint of a Conclave cluster")]
+    #[error("it is not a checkpoint of a Conclave cluster")]
     Malformed,
     /// A verifier key is malformed.
-    #[error("{0:?} is no verifier key, as `conclave audit key` prints it")]
+    #[error("{0:?} is not a verifier key; use the output of `conclave audit key`")]
     Key(String),
     /// None of the keys belongs to the checkpoint's log.
     #[error(
-        "it is of the log {origin:?}, and the key {key:?} is not; after a restore a log has a new name and new keys"
+        "it belongs to the log {origin:?}, but the key {key:?} does not; after a restore a log has \
+         a new name and new keys"
     )]
     OtherLog { origin: String, key: String },
     /// No majority of the given keys signed the checkpoint.
-    #[error("{signed} of the {known} whose keys are given signed it; a majority must")]
+    #[error("only {signed} of the {known} signers whose keys were given signed it; a majority is required")]
     Unsigned { signed: usize, known: usize },
     /// A signature does not verify under the key that it names.
     #[error("a signature is wrong: {0}")]

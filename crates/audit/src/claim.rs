@@ -73,7 +73,7 @@ impl Claim {
             .chain_update(self.principal.0)
             .chain_update(self.attempts.to_be_bytes())
             .finalize();
-        let digest = hash.first_chunk().expect("the whole hash is longer");
+        let digest = hash.first_chunk().expect("a SHA-256 has at least 16 bytes");
         format!("{:032x}", u128::from_be_bytes(*digest))
     }
 

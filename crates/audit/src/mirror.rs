@@ -41,24 +41,25 @@ pub enum MirrorError {
     File(#[from] io::Error),
     #[error("the mirror's checkpoint: {0}")]
     Checkpoint(#[from] CheckpointError),
-    #[error("the folder has no checkpoint: no run of `conclave audit mirror` has ended")]
+    #[error("the mirror has no checkpoint; run `conclave audit mirror` to completion first")]
     Empty,
-    #[error("another `conclave audit mirror` fills this folder")]
+    #[error("another `conclave audit mirror` is updating this directory; wait for it to finish")]
     Busy,
-    #[error("{0} is not what the checkpoint's tree has there")]
+    #[error("{0} does not match the checkpoint's Merkle tree")]
     WrongTile(String),
-    #[error("the tiles do not give the checkpoint's root: one is missing or was altered")]
+    #[error("the tiles do not match the checkpoint's root: one is missing or was altered")]
     WrongTiles,
     #[error(
-        "the mirror lacks {0}: it was begun after those records were pruned, or the file was removed. An older mirror may have it"
+        "the mirror lacks {0}: it was created after those records were pruned, or the file was \
+         removed. An older mirror may have it"
     )]
     Incomplete(String),
-    #[error("the mirror has only {size} records: bring it up to date first")]
+    #[error("the mirror has only {size} records; update it with `conclave audit mirror` first")]
     Behind { size: u64 },
     #[error(
-        "the log does not continue this mirror: records were altered or removed since, or it is another log. The \
-         mirror stays as it is. Keep both checkpoints, they prove it.\n\nIn the mirror:\n{mirrored}\nOf the log \
-         now:\n{offered}"
+        "the log does not continue this mirror: records were altered or removed since, or it is a \
+         different log. The mirror was not changed. Keep both checkpoints as evidence.\n\nIn the \
+         mirror:\n{mirrored}\nFrom the cluster:\n{offered}"
     )]
     NotContinued { mirrored: String, offered: String },
 }

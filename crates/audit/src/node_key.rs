@@ -37,10 +37,13 @@ pub struct NodeKey {
 #[derive(Debug, thiserror::Error)]
 pub enum SignError {
     /// The log does not continue the last signed tree.
-    #[error("the audit's first {size} records are not those that this node knew")]
+    #[error("the audit log's first {size} records differ from those that this node saw before")]
     AnotherHistory { size: u64 },
     /// The last signed tree is so old that the hashes for a consistency proof were pruned.
-    #[error("the cluster has forgotten what shows that it continues an audit of {size} records")]
+    #[error(
+        "cannot prove that the audit log continues its first {size} records, because the required \
+     hashes were pruned"
+    )]
     Forgotten { size: u64 },
     /// The key file or the state cannot be read or written.
     #[error(transparent)]
@@ -72,7 +75,7 @@ impl NodeKey {
                 // This node has not loaded the newer keyring yet.
                 Err(error @ OpenError::UnknownTerm(_)) => return Err(io::Error::other(error)),
                 Err(error) => {
-                    tracing::warn!(target: LOG_TARGET, path = %path.display(), %error, "this node's audit key is replaced");
+                    tracing::warn!(target: LOG_TARGET, path = %path.display(), %error, "cannot decrypt this node's audit signing key; generating a new one");
                     (None, None)
                 }
             },

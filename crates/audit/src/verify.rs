@@ -130,9 +130,9 @@ pub enum Fault {
 pub enum VerifyError {
     #[error(transparent)]
     File(#[from] io::Error),
-    #[error("this is no bundle: {0}")]
+    #[error("not a valid audit bundle: {0}")]
     NoBundle(String),
-    #[error("the bundle has format {0}, and this version knows {FORMAT}")]
+    #[error("the bundle has format {0}, but this version of Conclave reads only format {FORMAT}")]
     Format(u32),
     #[error("the bundle's checkpoint: {0}")]
     Checkpoint(#[from] CheckpointError),
@@ -177,7 +177,7 @@ impl Verifier {
         let secret = secret.map_err(|error| VerifyError::NoBundle(format!("secret: {error}")))?;
         let is_about_more = secret.is_some() || beginning.since_ms.or(beginning.until_ms).is_some();
         if beginning.leaves.is_some() && is_about_more {
-            let both = "it is about numbers, and about a secret or a time as well";
+            let both = "its header combines a range of records with a secret or a time range";
             return Err(VerifyError::NoBundle(both.to_owned()));
         }
         let broken = previous.and_then(|previous| broken_continuation(&beginning, &checkpoint, previous));

@@ -22,7 +22,7 @@ use std::{
 const SECRETS: u64 = 100_000;
 
 #[test]
-#[ignore = "it measures, which takes a machine that does nothing else"]
+#[ignore = "a benchmark that needs an idle host"]
 fn print_the_memory_per_secret_and_the_time_per_page() {
     let store = Arc::new(StorePath::setec());
     let before_bytes = resident_bytes();
@@ -39,10 +39,20 @@ fn print_the_memory_per_secret_and_the_time_per_page() {
         };
         let secret = SecretId(u128::from(number).to_be_bytes());
         let made_ms = number * 7_919 % SECRETS;
-        Entry::new(secret, store.clone(), name.expect("it is one"), made_ms, said)
+        Entry::new(
+            secret,
+            store.clone(),
+            name.expect("the name is valid"),
+            made_ms,
+            said,
+        )
     });
     let names = Names::of(&entries.map(Arc::new).collect::<Vec<_>>());
-    let paths = names.store(&store).expect("it has secrets").present.paths();
+    let paths = names
+        .store(&store)
+        .expect("the store has secrets")
+        .present
+        .paths();
     let each = (resident_bytes() - before_bytes) / SECRETS;
     println!("{each} bytes for each secret with a tag, its name included");
 
@@ -100,11 +110,11 @@ fn print_the_memory_per_secret_and_the_time_per_page() {
 
 /// Returns the resident set size of this process.
 fn resident_bytes() -> u64 {
-    let status = fs::read_to_string("/proc/self/status").expect("Linux has it");
+    let status = fs::read_to_string("/proc/self/status").expect("/proc/self/status is readable");
     let line = status
         .lines()
         .find(|line| line.starts_with("VmRSS:"))
-        .expect("Linux says it");
+        .expect("the status has a VmRSS line");
     let kib = line
         .split_whitespace()
         .nth(1)

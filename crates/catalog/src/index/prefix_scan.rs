@@ -128,7 +128,7 @@ impl<'f> PrefixScan<'f> {
 }
 
 fn behind_folder(folder: &str) -> String {
-    folder_upper_bound(folder).expect("it ends in a slash")
+    folder_upper_bound(folder).expect("the folder ends in a slash")
 }
 
 #[cfg(test)]
@@ -194,7 +194,7 @@ mod tests {
 
     fn shelf(names: &[&str]) -> StoreIndex {
         let entries = (0_u8..).zip(names).map(|(number, name)| {
-            let name = SecretName::new(*name).expect("it is one");
+            let name = SecretName::new(*name).expect("the name is valid");
             let secret = SecretId([number; 16]);
             Arc::new(Entry::new(
                 secret,

@@ -297,7 +297,7 @@ mod tests {
                 }),
                 ..ListingMetadata::default()
             };
-            let name = SecretName::new(self.name.as_str()).expect("it is one");
+            let name = SecretName::new(self.name.as_str()).expect("the name is valid");
             Entry::new(secret, StorePath::setec().into(), name, self.made_ms, said)
         }
 
@@ -355,7 +355,7 @@ mod tests {
             .prop_map(
                 |(name, folder, tags, kind, is_ephemeral, is_deleted, part)| Selection {
                     name: name.map(str::to_owned),
-                    folder: folder.map(|folder| Folder::new(folder).expect("it is one")),
+                    folder: folder.map(|folder| Folder::new(folder).expect("the name is valid")),
                     tags: tags.into_iter().map(str::to_owned).collect(),
                     kind,
                     is_ephemeral,
@@ -397,7 +397,7 @@ mod tests {
             store: None,
             mount: None,
         };
-        Grants::from_written(&[written]).expect("it is a rule")
+        Grants::from_written(&[written]).expect("the rule is valid")
     }
 
     fn id(number: usize) -> SecretId {
@@ -559,7 +559,7 @@ mod tests {
                 tags: vec!["even".to_owned()],
                 ..Selection::default()
             });
-            let folder = Folder::new("/app-3").expect("it is one");
+            let folder = Folder::new("/app-3").expect("the name is valid");
             let in_folder = of(Selection {
                 folder: Some(folder),
                 ..Selection::default()

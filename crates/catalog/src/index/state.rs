@@ -164,7 +164,7 @@ pub async fn follow(index: Weak<NameIndex>, mut changes: broadcast::Receiver<Cha
         match caught_up.await {
             Ok(Ok(()) | Err(IndexError::Sealed(_))) => {}
             Ok(Err(IndexError::State(error))) => {
-                tracing::error!(target: LOG_TARGET, %error, "the index of names cannot be read")
+                tracing::error!(target: LOG_TARGET, %error, "cannot update the index of secret names")
             }
             Err(_) => return,
         }
@@ -197,8 +197,10 @@ fn read(
         wrong => {
             let reason = wrong
                 .err()
-                .map_or("its place is not its own".to_owned(), |error| error.to_string());
-            tracing::warn!(target: LOG_TARGET, %secret, reason, "a stored name is left out of listings");
+                .map_or("the name does not match its name key".to_owned(), |error| {
+                    error.to_string()
+                });
+            tracing::warn!(target: LOG_TARGET, %secret, reason, "a secret is omitted from listings because its name cannot be read");
             return DecryptedSecret {
                 entry: None,
                 is_unopened: true,
@@ -207,7 +209,7 @@ fn read(
     };
     let said = said(keyring, secret, record);
     if let Err(error) = &said {
-        tracing::warn!(target: LOG_TARGET, %secret, %error, "what is said of a secret is left out of listings");
+        tracing::warn!(target: LOG_TARGET, %secret, %error, "a secret's metadata is omitted from listings because it cannot be decrypted");
     }
     let is_unopened = said.is_err();
     let store = shared(name.store_path());

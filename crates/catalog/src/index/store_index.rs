@@ -134,6 +134,6 @@ mod tests {
         assert_eq!(ACCESSES.get(), before);
         shelf.paths();
         let each = (ACCESSES.get() - before) / usize::from(SECRETS);
-        assert!(each <= 32, "{each} looks at each");
+        assert!(each <= 32, "{each} accesses per entry");
     }
 }

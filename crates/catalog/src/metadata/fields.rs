@@ -55,7 +55,7 @@ impl Fields {
     /// Starts an object with the unknown fields that were preserved.
     pub(super) fn with_others(others: &BTreeMap<String, String>) -> Self {
         let kept = others.iter().map(|(field, json)| {
-            let kept = RawValue::from_string(json.clone()).expect("it was read as JSON");
+            let kept = RawValue::from_string(json.clone()).expect("the field was parsed from JSON");
             (field.clone(), kept)
         });
         let mut fields = Self(kept.collect());
@@ -66,7 +66,7 @@ impl Fields {
     pub(super) fn put<T: Serialize + Default + PartialEq>(&mut self, field: &str, value: &T) {
         if *value != T::default() {
             let json = serde_json::value::to_raw_value(value);
-            let json = json.expect("texts and numbers always have a JSON form");
+            let json = json.expect("strings and numbers always serialize to JSON");
             self.0.insert(field.to_owned(), json);
         }
     }

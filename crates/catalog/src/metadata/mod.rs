@@ -71,7 +71,10 @@ pub enum MetadataError {
     #[error("a secret's metadata cannot be read")]
     Malformed,
     /// A newer build wrote the metadata in an unknown format.
-    #[error("a secret's metadata has format {0}, which only later versions of Conclave read")]
+    #[error(
+        "a secret's metadata has format {0}, which only later versions of Conclave can read; upgrade \
+     this node"
+    )]
     Later(u32),
     /// The metadata exceeds the size limit.
     #[error("the metadata has {size_bytes} bytes; at most {limit_bytes} are allowed")]

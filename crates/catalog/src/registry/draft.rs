@@ -123,7 +123,8 @@ impl<'a> Draft<'a> {
         name: &str,
         record: &R,
     ) -> Result<(), RegistryError> {
-        let next = DecryptedRecord::read(DecryptedRecord::write(name, record)).expect("it was just written");
+        let next = DecryptedRecord::read(DecryptedRecord::write(name, record))
+            .expect("the record was just serialized");
         self.target::<R>(namespace, name)?.next = Next::Record(Arc::new(next));
         Ok(())
     }
@@ -267,7 +268,7 @@ impl<'a> Draft<'a> {
             };
             self.targets.insert(key, target);
         }
-        Ok(self.targets.get_mut(&key).expect("it was just put there"))
+        Ok(self.targets.get_mut(&key).expect("the target was just inserted"))
     }
 }
 

@@ -74,7 +74,7 @@ impl Registry {
         pick: impl Fn(&str, Arc<R>) -> Option<T> + Send + Sync + 'static,
         deadline: Instant,
     ) -> Result<Page<T>, RegistryError> {
-        const { assert!(R::ARE_MANY, "the others are in `Records`") };
+        const { assert!(R::ARE_MANY, "use `Records` for in-memory kinds") };
         let index = self.cluster.view().applied_index().unwrap_or(0);
         let keyring = self.sealer.keyring_as_of(index, deadline).await?;
         let (cluster, namespace, folder) = (self.cluster.clone(), namespace.clone(), folder.to_owned());
@@ -125,7 +125,7 @@ impl Registry {
         namespace: &NamespacePath,
         folder: &str,
     ) -> Result<Page<Arc<R>>, RegistryError> {
-        const { assert!(R::ARE_MANY, "the others are in `Records`") };
+        const { assert!(R::ARE_MANY, "use `Records` for in-memory kinds") };
         let keyring = self.sealer.keyring()?;
         let layout = Layout::of::<R>(&keyring, namespace);
         let read = read_some(&self.cluster.view(), layout, R::KIND, (folder, None), FIRST)?;

@@ -84,10 +84,10 @@ pub enum RegistryError {
     #[error(transparent)]
     Damaged(#[from] DamagedRecord),
     /// Reading the records timed out.
-    #[error("the records that decide rights were not read in time")]
+    #[error("timed out reading the authorization records")]
     Late,
     /// A draft changes or reads more records than one command allows.
-    #[error("too many records are changed at once")]
+    #[error("the request changes too many records for one command")]
     TooMany,
 }
 
@@ -241,7 +241,7 @@ impl Registry {
         let held = self.with_written(self.held(namespace));
         let (cluster, namespace) = (self.cluster.clone(), namespace.clone());
         let reading = tokio::task::spawn_blocking(move || {
-            cluster.read("what decides rights", |_| {
+            cluster.read("the authorization records", |_| {
                 Records::read_since(&view, keyring.clone(), &namespace, held.as_ref())
             })
         });

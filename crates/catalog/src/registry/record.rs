@@ -33,7 +33,7 @@ pub trait Record: Sized + Send + Sync + 'static {
 
 /// The error for a record that exists but cannot be decrypted or parsed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("a record that decides rights does not open ({0}); write it anew")]
+#[error("an authorization record cannot be decrypted or parsed ({0}); write it again")]
 pub struct DamagedRecord(pub(super) OpenError);
 
 /// A decrypted record.

@@ -193,7 +193,7 @@ impl Records {
             .values()
             .filter_map(|at| Some((at.secret, at.opened.as_ref().err()?)))
         {
-            tracing::error!(target: LOG_TARGET, %secret, %error, "a record that decides rights does not open");
+            tracing::error!(target: LOG_TARGET, %secret, %error, "cannot decrypt an authorization record");
         }
         Self {
             namespace: namespace.clone(),
@@ -279,14 +279,14 @@ impl Records {
 
     /// Returns the record with this name. A corrupt record is an error, never `None`.
     pub fn get<R: Record>(&self, name: &str) -> Result<Option<Arc<R>>, DamagedRecord> {
-        const { assert!(!R::ARE_MANY, "they do not lie here: `Registry::look` finds them") };
+        const { assert!(!R::ARE_MANY, "use `Registry::look` for on-demand kinds") };
         let token = self.keyring.record(&self.namespace, R::KIND, name);
         self.stored.get(&token).map(StoredRecord::record).transpose()
     }
 
     /// The names of all records of a kind, in byte order.
     pub fn names<R: Record>(&self) -> Vec<String> {
-        const { assert!(!R::ARE_MANY, "they do not lie here: `Registry::page` lists them") };
+        const { assert!(!R::ARE_MANY, "use `Registry::page` for on-demand kinds") };
         let opened = self
             .stored
             .values()
@@ -321,7 +321,7 @@ impl Records {
     /// Returns the precondition that one record is unchanged, or still absent. Re-encryption fails it even
     /// while this snapshot counts as current; [`super::Registry::look`] returns the new revision.
     pub fn unchanged_record<R: Record>(&self, name: &str) -> Precondition {
-        const { assert!(!R::ARE_MANY, "they do not lie here: `Registry::look` finds them") };
+        const { assert!(!R::ARE_MANY, "use `Registry::look` for on-demand kinds") };
         let name = self.keyring.record(&self.namespace, R::KIND, name);
         let place = Place {
             name,
