@@ -254,7 +254,7 @@ fn options(
     let faults: Vec<Fault> = Fault::all().into_iter().filter(wanted).collect();
     if faults.is_empty() {
         return Err(HarnessError(
-            "no fault has such a name; `faults` lists them".to_owned(),
+            "--faults matches no fault; `conclave-jepsen faults` lists their names".to_owned(),
         ));
     }
     let program = match &shared.program.conclave {

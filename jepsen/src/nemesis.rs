@@ -205,14 +205,14 @@ impl Nemesis {
                 .find(|line| line.contains(&damaged.file) || line.contains(&*data_dir));
             match reason {
                 Some(reason) => {
-                    let note = format!("{ended}, and said: {}", shortened(reason));
+                    let note = format!("{ended}, and logged: {}", shortened(reason));
                     self.note(position, note);
                 }
                 None => {
                     let last = shortened(said.lines().last().unwrap_or_default());
                     let file = &damaged.file;
                     self.ended_by_themselves.push(format!(
-                        "{ended}, with a flipped byte in {file}, which it did not name: {last}"
+                        "{ended}, with a flipped byte in {file}, but its log does not name that file: {last}"
                     ));
                 }
             }
@@ -247,7 +247,10 @@ impl Nemesis {
             Fault::Kill { .. } => cluster.kill(&nodes).await,
             Fault::PowerCut { .. } => {
                 let lost = cluster.cut_power(&nodes).await;
-                self.note(position, format!("{lost} files and names lost something"));
+                self.note(
+                    position,
+                    format!("{lost} files and directory entries lost unsynced changes"),
+                );
             }
             Fault::Pause { .. } => nodes.iter().for_each(|node| cluster.pause(*node)),
             Fault::Partition { .. } | Fault::OneWay { .. } | Fault::Lossy { .. } | Fault::Slow { .. } => {
@@ -318,7 +321,7 @@ impl Nemesis {
                 for node in &nodes {
                     // The removal may have succeeded despite the error.
                     if let Err(reason) = cluster.remove_member(*node).await {
-                        self.note(position, format!("not surely removed: {reason}"));
+                        self.note(position, format!("the removal may have failed: {reason}"));
                     }
                     self.disk_lost = true;
                     self.removed.push(*node);
@@ -329,7 +332,7 @@ impl Nemesis {
                 for node in &nodes {
                     let joined = self.join_as_learner(cluster, *node).await?;
                     if let Err(reason) = joined {
-                        self.note(position, format!("not surely a learner: {reason}"));
+                        self.note(position, format!("adding the learner may have failed: {reason}"));
                     }
                 }
             }
@@ -453,7 +456,7 @@ impl Nemesis {
     async fn wait_for_voters(&mut self, cluster: &Cluster, position: usize) {
         match cluster.wait_until_whole(REJOIN_TIMEOUT).await {
             Ok(()) => self.disk_lost = false,
-            Err(lacking) => self.note(position, format!("not all vote yet: {lacking}")),
+            Err(lacking) => self.note(position, format!("not all nodes are voters yet: {lacking}")),
         }
     }
 
@@ -489,7 +492,7 @@ impl Nemesis {
                 // The replacement may have been a learner whose disk was wiped a moment ago.
                 match cluster.votes_anew(lost.node, lost_id).await {
                     true => Ok(()),
-                    false => Err("another incarnation took the place".to_owned()),
+                    false => Err("a different incarnation replaced the member".to_owned()),
                 }
             });
             if replaced.await.is_err() {
@@ -590,7 +593,7 @@ impl Nemesis {
                 Ok(_) => "did not agree with the others",
                 Err(_) => "could not be compared with the others",
             };
-            self.note(position, format!("node {} ran on, and {found}", node + 1));
+            self.note(position, format!("node {} kept running, and {found}", node + 1));
             self.look_for_ends(cluster);
         }
         if cluster.has_set_its_data_aside(node) {

@@ -28,7 +28,7 @@ pub const CONFESSION: &str = "THIS BUILD HAS PLANTED FAULTS";
 pub const PLANTED_FAULTS: [PlantedFault; 16] = [
     PlantedFault {
         name: "early-acknowledgement",
-        what: "an activation is acknowledged although no majority answered",
+        what: "an activation is acknowledged without a quorum",
         faults: &["partition-leader-alone", "kill-majority"],
         workloads: &[Workload::Registers, Workload::Wide, Workload::Polling],
         seconds: 60,
@@ -36,7 +36,7 @@ pub const PLANTED_FAULTS: [PlantedFault; 16] = [
     },
     PlantedFault {
         name: "local-looks",
-        what: "metadata is answered from the node's own state, as an old leader has it",
+        what: "metadata is served from local state, which is stale on a deposed leader",
         faults: &["partition-leader-alone", "pause-leader"],
         workloads: &[Workload::Registers, Workload::Polling],
         seconds: 45,
@@ -44,7 +44,7 @@ pub const PLANTED_FAULTS: [PlantedFault; 16] = [
     },
     PlantedFault {
         name: "old-leader-gets",
-        what: "a node that led when it last looked answers gets from its own state",
+        what: "a node that believes it is the leader serves gets from local state",
         faults: &["pause-leader", "partition-leader-alone", "mute-leader"],
         workloads: &[Workload::Registers, Workload::Ledger, Workload::Polling],
         seconds: 75,
@@ -52,7 +52,7 @@ pub const PLANTED_FAULTS: [PlantedFault; 16] = [
     },
     PlantedFault {
         name: "unbounded-polls",
-        what: "a node that was cut off answers polls for ever",
+        what: "a partitioned node serves polls indefinitely",
         faults: &["partition-leader-alone", "deaf", "partition-minority"],
         workloads: &[Workload::Registers, Workload::Polling],
         seconds: 60,
@@ -76,7 +76,7 @@ pub const PLANTED_FAULTS: [PlantedFault; 16] = [
     },
     PlantedFault {
         name: "unrecorded-disclosures",
-        what: "some disclosures leave no audit record",
+        what: "some secret reads are not audited",
         faults: &["transfers"],
         workloads: &[Workload::Ledger, Workload::Registers],
         seconds: 20,
@@ -84,7 +84,7 @@ pub const PLANTED_FAULTS: [PlantedFault; 16] = [
     },
     PlantedFault {
         name: "random-order",
-        what: "each node applies the commands of an entry in an order of its own",
+        what: "each node applies the commands of an entry in a different order",
         faults: &["transfers"],
         workloads: &[Workload::Registers, Workload::Wide, Workload::Polling],
         seconds: 30,
@@ -100,7 +100,7 @@ pub const PLANTED_FAULTS: [PlantedFault; 16] = [
     },
     PlantedFault {
         name: "forgetful-streams",
-        what: "a stream that is taken up again begins with what is recorded now",
+        what: "a resumed stream skips to the newest audit entry",
         faults: &["transfers"],
         workloads: &[Workload::Registers, Workload::Stream],
         seconds: 20,
@@ -108,7 +108,7 @@ pub const PLANTED_FAULTS: [PlantedFault; 16] = [
     },
     PlantedFault {
         name: "forked-checkpoints",
-        what: "some checkpoints are of another history than the cluster's",
+        what: "some checkpoints sign a forked history",
         faults: &["transfers"],
         workloads: &[Workload::Registers, Workload::Witness],
         seconds: 20,
@@ -116,7 +116,7 @@ pub const PLANTED_FAULTS: [PlantedFault; 16] = [
     },
     PlantedFault {
         name: "check-then-set",
-        what: "check-and-set is checked by the node that was asked, and not by the command",
+        what: "check-and-set is evaluated by the receiving node instead of the command",
         faults: &["transfers"],
         workloads: &[Workload::CheckAndSet],
         seconds: 20,
@@ -124,7 +124,7 @@ pub const PLANTED_FAULTS: [PlantedFault; 16] = [
     },
     PlantedFault {
         name: "uncounted-uses",
-        what: "only the leader counts what is done by a token",
+        what: "only the leader counts a token's uses",
         faults: &["transfers"],
         workloads: &[Workload::CountedTokens],
         seconds: 20,
@@ -132,7 +132,7 @@ pub const PLANTED_FAULTS: [PlantedFault; 16] = [
     },
     PlantedFault {
         name: "remembered-tokens",
-        what: "a node lets through whatever token it last knew to live",
+        what: "a node accepts any token that was valid when it last checked",
         faults: &["slow-"],
         workloads: &[Workload::RevokedTokens],
         seconds: 30,
@@ -140,7 +140,7 @@ pub const PLANTED_FAULTS: [PlantedFault; 16] = [
     },
     PlantedFault {
         name: "accesses-counted-afterwards",
-        what: "a node reads a version that can be read once from its own state, and counts that afterwards",
+        what: "a node serves a single-access version from local state and counts the read afterwards",
         faults: &["transfers"],
         workloads: &[Workload::SingleAccess],
         seconds: 20,
@@ -148,7 +148,7 @@ pub const PLANTED_FAULTS: [PlantedFault; 16] = [
     },
     PlantedFault {
         name: "overlapping-renames",
-        what: "a secret gets a name at which another one had versions of the same numbers",
+        what: "a secret is renamed to a name under which its version numbers were already used",
         faults: &["transfers"],
         workloads: &[Workload::Renames],
         seconds: 30,

@@ -78,7 +78,7 @@ async fn run_in(folder: &Path, options: &RunOptions) -> Result<Summary, HarnessE
     cluster
         .wait_until_whole(HEALTHY_TIMEOUT)
         .await
-        .map_err(|lacking| HarnessError::about("the cluster does not form", lacking))?;
+        .map_err(|lacking| HarnessError::about("the cluster did not form", lacking))?;
     if options.planted.is_some() && !has_planted_faults(folder) {
         return Err(HarnessError(
             "the program was built without the feature planted-faults".to_owned(),
@@ -87,7 +87,7 @@ async fn run_in(folder: &Path, options: &RunOptions) -> Result<Summary, HarnessE
     wait_for_audit_tree(cluster.operator()).await?;
     let credentials = Arc::new(Credentials::first(&settings(&cluster, &administrator())).await?);
     eprintln!(
-        "{} nodes serve; seed {}, {} faults",
+        "{} nodes are ready; seed {}, {} faults",
         options.nodes,
         options.seed,
         schedule.strikes.len()
@@ -124,7 +124,7 @@ async fn run_in(folder: &Path, options: &RunOptions) -> Result<Summary, HarnessE
     nemesis.heal(&mut cluster).await?;
     let mut stopped = Vec::new();
     if unread > 0 {
-        stopped.push(format!("{unread} secrets were not read in time at the end"));
+        stopped.push(format!("the final reads timed out with {unread} secrets unread"));
     }
     for node in 0..cluster.len() {
         if !cluster.stop(node).await {
@@ -190,7 +190,7 @@ async fn wait_for_audit_tree(operator: &Client) -> Result<(), HarnessError> {
         .await
     {
         if Instant::now() >= deadline {
-            return Err(HarnessError::about("the audit has no tree", error));
+            return Err(HarnessError::about("the audit log has no Merkle tree", error));
         }
     }
     Ok(())
@@ -208,7 +208,7 @@ async fn below_reserve(folder: &Path) -> HarnessError {
             Ok(left_bytes) if left_bytes >= DISK_RESERVE_BYTES => {}
             Ok(left_bytes) => {
                 let what = format!(
-                    "the disk has {} MiB left, and a run ends at {} MiB",
+                    "the disk has only {} MiB free, and a run needs at least {} MiB",
                     left_bytes >> 20,
                     DISK_RESERVE_BYTES >> 20
                 );
@@ -443,7 +443,7 @@ async fn compare_digests(cluster: &mut Cluster) -> Check {
     let compared = seen.values().filter(|at| at.len() == cluster.len()).count();
     if compared == 0 {
         findings.push(finding(
-            "no index at which every node kept a digest was seen".to_owned(),
+            "no index was found at which every node reported a digest".to_owned(),
         ));
     }
     let verification = cluster
@@ -500,7 +500,7 @@ fn nodes_check(
         .collect();
     if let Err(lacking) = whole {
         findings.push(finding(format!(
-            "the cluster did not become whole after the last fault: {lacking}"
+            "the cluster did not recover after the last fault: {lacking}"
         )));
     }
     for operation in history {

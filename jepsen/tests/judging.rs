@@ -33,7 +33,7 @@ fn check_finds_a_single_access_version_that_was_read_twice() {
     assert_eq!(judged.status.code(), Some(1), "{judged:?}");
     let said = String::from_utf8_lossy(&judged.stdout);
     assert!(
-        said.contains("version 3 has 1 uses and let 2 requests through"),
+        said.contains("version 3 has 1 uses but was accepted 2 times"),
         "{said}"
     );
 }

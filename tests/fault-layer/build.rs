@@ -8,6 +8,6 @@ mod compile;
 fn main() {
     println!("cargo::rerun-if-changed=faults.c");
     println!("cargo::rerun-if-changed=src/compile.rs");
-    let folder = env::var_os("OUT_DIR").expect("cargo says where to build");
+    let folder = env::var_os("OUT_DIR").expect("cargo sets OUT_DIR");
     compile::compile(Path::new("faults.c"), Path::new(&folder));
 }

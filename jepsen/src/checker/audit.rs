@@ -45,7 +45,7 @@ pub fn check(history: &[Operation], audit: &[AuditEntry], denied_principals: &[S
             // Identical metadata reads can be aggregated too; see `metadata_reads`.
             _ if own.is_empty() && shares => None,
             _ if is_denied && *answer != Answer::Denied => {
-                Some("somebody without a right was answered".to_owned())
+                Some("a caller without permission was not denied".to_owned())
             }
             _ => wrong(operation, answer, own, shares),
         };
@@ -83,9 +83,12 @@ fn wrong_refusals(history: &[Operation], audit: &[AuditEntry], principal: &str) 
         .filter(|record| record.principal.as_deref() == Some(principal));
     let recorded: u64 = records.map(|record| u64::from(record.attempts)).sum();
     let text = if answered > 0 && recorded == 0 {
-        format!("{answered} refusals and no record of any")
+        format!("{answered} denials have no audit entry")
     } else if recorded > u64::try_from(made.len()).unwrap_or(u64::MAX) {
-        format!("{recorded} refusals are recorded of {} calls", made.len())
+        format!(
+            "the audit log counts {recorded} denials for only {} calls",
+            made.len()
+        )
     } else {
         return None;
     };
@@ -98,10 +101,10 @@ fn wrong_refusals(history: &[Operation], audit: &[AuditEntry], principal: &str) 
 
 fn wrong(operation: &Operation, answer: &Answer, own: &[&AuditEntry], shares: bool) -> Option<String> {
     if operation.request_id.is_none() {
-        return Some("the answer has no request id".to_owned());
+        return Some("the response has no request ID".to_owned());
     }
     if *answer == Answer::NotModified {
-        return (!own.is_empty()).then(|| "an unchanged poll has a record".to_owned());
+        return (!own.is_empty()).then(|| "an unchanged poll has an audit entry".to_owned());
     }
     let expected: &[&str] = match (answer, &operation.call) {
         // The read succeeded, its response was lost, and the secret was gone when the node retried.
@@ -125,7 +128,7 @@ fn wrong(operation: &Operation, answer: &Answer, own: &[&AuditEntry], shares: bo
         _ => &["done"],
     };
     let record = match own {
-        [] => return Some("the answer has no record".to_owned()),
+        [] => return Some("the response has no audit entry".to_owned()),
         [record] => record,
         // The end of a stream is audited too, and a checkpoint is retried after a leader change.
         [record, ..] if matches!(operation.call, Call::Follow { .. } | Call::Checkpoint { .. }) => record,
@@ -134,10 +137,15 @@ fn wrong(operation: &Operation, answer: &Answer, own: &[&AuditEntry], shares: bo
             let says_so = |record: &&&AuditEntry| expected.contains(&record.outcome.as_str());
             match own.iter().find(says_so) {
                 Some(record) => record,
-                None => return Some(format!("none of {} records says {expected:?}", own.len())),
+                None => {
+                    return Some(format!(
+                        "none of {} audit entries has an outcome in {expected:?}",
+                        own.len()
+                    ));
+                }
             }
         }
-        _ => return Some(format!("{} records of one request", own.len())),
+        _ => return Some(format!("one request has {} audit entries", own.len())),
     };
     let action = match record.action.as_str() {
         // The second step of a rename.
@@ -158,28 +166,28 @@ fn wrong(operation: &Operation, answer: &Answer, own: &[&AuditEntry], shares: bo
     ];
     for (what, is, should_be) in facts {
         if is != should_be {
-            return Some(format!("the record's {what} is {is:?}, not {should_be:?}"));
+            return Some(format!("the audit entry's {what} is {is:?}, not {should_be:?}"));
         }
     }
     if !expected.contains(&record.outcome.as_str()) {
         return Some(format!(
-            "the record's outcome is {:?}, not one of {expected:?}",
+            "the audit entry's outcome is {:?}, not one of {expected:?}",
             record.outcome
         ));
     }
     if operation.secret.is_some() && record.secret != operation.secret {
-        return Some("the record names another secret".to_owned());
+        return Some("the audit entry names a different secret".to_owned());
     }
     if version.is_some() && record.version != version {
         return Some(format!(
-            "the record names version {:?}, the answer {version:?}",
+            "the audit entry has version {:?}, but the response has {version:?}",
             record.version
         ));
     }
     let node = format!("node-{}", operation.node + 1);
     if record.node.as_ref() != Some(&node) {
         return Some(format!(
-            "the record names node {:?}, asked was {node}",
+            "the audit entry names node {:?}, but the request went to {node}",
             record.node
         ));
     }

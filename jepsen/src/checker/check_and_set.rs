@@ -26,7 +26,7 @@ pub fn check(history: &[Operation]) -> Check {
             findings.push(Finding {
                 secret: Some(secret.clone()),
                 operations: vec![earlier, operation.id],
-                text: format!("two writes that follow version {version} were done"),
+                text: format!("two check-and-set writes on version {version} succeeded"),
             });
         }
     }

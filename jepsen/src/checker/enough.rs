@@ -26,19 +26,21 @@ pub fn check(history: &[Operation], load: Duration, workloads: &[&str]) -> Check
     let wanted = load.as_secs() * ANSWERS_PER_S;
     if ok < wanted {
         lacking.push(format!(
-            "{ok} answers in {} s: at least {wanted} are wanted",
+            "only {ok} operations succeeded in {} s; at least {wanted} are required",
             load.as_secs()
         ));
     }
     if ok * 5 < ok + failed + unknown {
         lacking.push(format!(
-            "{ok} answers, {failed} failures, {unknown} unknown: less than a fifth was answered"
+            "fewer than 20% of operations succeeded: {ok} ok, {failed} failed, {unknown} unknown"
         ));
     }
     for workload in workloads {
         let of = counts.get(workload).map_or(0, |of| of[0]);
         if of < load.as_secs() / 10 {
-            lacking.push(format!("{of} answers to clients of {workload}"));
+            lacking.push(format!(
+                "only {of} operations succeeded in the workload {workload}"
+            ));
         }
     }
     let findings = lacking.into_iter().map(|text| Finding {

@@ -74,7 +74,10 @@ impl<'a> MetadataReads<'a> {
                 });
             };
             if attempts > u64::try_from(looks.len()).unwrap_or(u64::MAX) {
-                let text = format!("{attempts} looks of {principal} are recorded of {}", looks.len());
+                let text = format!(
+                    "the audit log counts {attempts} metadata reads by {principal}, who made only {}",
+                    looks.len()
+                );
                 find(Vec::new(), text);
             }
             let is_recorded = |look: &Operation| {
@@ -84,7 +87,7 @@ impl<'a> MetadataReads<'a> {
             if records < SHARED_RECORDS
                 && let Some((first, last)) = long_without_record(looks, is_recorded)
             {
-                let text = format!("no look of {principal} was recorded between these two");
+                let text = format!("no metadata read by {principal} was audited between these two");
                 find(vec![first.id, last.id], text);
             }
         }

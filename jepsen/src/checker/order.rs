@@ -22,7 +22,7 @@ pub fn check(history: &[Operation], audit: &[AuditEntry]) -> Check {
             findings.push(Finding {
                 secret: None,
                 operations: Vec::new(),
-                text: format!("the record id {:?} is no place", record.id),
+                text: format!("the audit entry ID {:?} is malformed", record.id),
             });
             continue;
         };
@@ -63,8 +63,7 @@ pub fn check(history: &[Operation], audit: &[AuditEntry]) -> Check {
                 secret: earlier.secret.clone(),
                 operations: vec![earlier.id, operation.id],
                 text: format!(
-                    "the first was answered before the second was asked, and its record {record:?} lies after the \
-                     other's {place:?}"
+                    "the first operation completed before the second started, but its audit entry {record:?} comes after {place:?}"
                 ),
             });
         }

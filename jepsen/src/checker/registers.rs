@@ -31,7 +31,9 @@ pub fn check(history: &[Operation], staleness_bound: Duration) -> [Check; 2] {
         "linearizability",
         &strict,
         vec![("operations", history.len().into())],
-        |states| format!("no order is left when this returns; before it the secret was {states}"),
+        |states| {
+            format!("no linearization exists once this operation returns; the state before it was {states}")
+        },
     );
     let staleness = verdict(
         "staleness",
@@ -48,7 +50,8 @@ pub fn check(history: &[Operation], staleness_bound: Duration) -> [Check; 2] {
         ],
         |states| {
             format!(
-                "staler than the bound, or a write that contradicts it; before it the secret was {states}"
+                "a 304 is staler than the bound or contradicts this operation; the state before it \
+                 was {states}"
             )
         },
     );

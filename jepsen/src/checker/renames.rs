@@ -71,7 +71,7 @@ impl ObservedValues {
                 secret: Some(name.to_owned()),
                 operations: [by, shown_by].concat(),
                 text: format!(
-                    "version {version} stood for value {other}, then for {value} of another secret"
+                    "version {version} had value {other}, and later value {value} of a different secret"
                 ),
             });
         }

@@ -84,7 +84,7 @@ pub fn check(history: &[Operation]) -> Check {
                 let node = operation.node + 1;
                 found(
                     vec![by, operation.id],
-                    &format!("was let through by node {node} after its revocation was answered"),
+                    &format!("was accepted by node {node} after its revocation was acknowledged"),
                 );
             }
             _ => {}
@@ -95,7 +95,7 @@ pub fn check(history: &[Operation]) -> Check {
                 .invoked_ns
                 .is_none_or(|at_ns| Some(at_ns) > operation.completed_ns)
             {
-                found(vec![operation.id], "was refused before anybody revoked it");
+                found(vec![operation.id], "was denied before it was revoked");
             }
         }
     }

@@ -36,7 +36,7 @@ pub fn check(history: &[Operation]) -> Check {
             }
             Answer::UsedUp => None,
             answer => Some(format!(
-                "version {version} holds {:?}, and {answer:?} was answered",
+                "version {version} holds {:?}, but the response was {answer:?}",
                 put.get(&version)
             )),
         };

@@ -46,12 +46,12 @@ pub fn check(history: &[Operation], audit: &[AuditEntry]) -> Check {
                 let wrong = records.iter().map(|record| reader.see(*record, &recorded));
                 wrong.fold(None, Option::or)
             }
-            other => Some(format!("instead of a stream came {other:?}")),
+            other => Some(format!("expected a stream, got {other:?}")),
         };
         findings.extend(wrong.map(|text| finding(operation.id, text)));
     }
     for (principal, reader) in readers.iter().filter(|(_, reader)| !reader.is_caught_up) {
-        let text = format!("{principal} was never told what follows record {}", reader.last);
+        let text = format!("{principal} never received the entries after {}", reader.last);
         findings.push(finding(reader.stream, text));
     }
     let figures = vec![("streams", streams.into()), ("records-told", told.into())];
@@ -64,21 +64,19 @@ impl Reader {
         let (number, next) = (told.number, self.last + 1);
         self.last = number;
         if number > next {
-            return Some(format!("records {next} to {} were left out", number - 1));
+            return Some(format!("entries {next} to {} were skipped", number - 1));
         }
         if number < next {
-            return Some(format!("record {number} was told again, after {}", next - 1));
+            return Some(format!("entry {number} was delivered again after {}", next - 1));
         }
         let kept = usize::try_from(number - 1)
             .ok()
             .and_then(|index| recorded.get(index));
         match kept {
             Some(kept) if *kept == told => None,
-            Some(_) => Some(format!(
-                "record {number} was told otherwise than the audit has it"
-            )),
+            Some(_) => Some(format!("entry {number} differs from the audit log")),
             None => Some(format!(
-                "record {number} was told, and the audit does not have it"
+                "entry {number} was delivered but is not in the audit log"
             )),
         }
     }
@@ -149,17 +147,17 @@ mod tests {
     #[test]
     fn a_gap_and_a_double_are_caught_within_a_stream_and_between_two() {
         for gap in [&[&[1, 2, 5, 6][..]][..], &[&[1, 2], &[5, 6]]] {
-            assert_eq!(findings(gap, |_| {}, true), ["records 3 to 4 were left out"]);
+            assert_eq!(findings(gap, |_| {}, true), ["entries 3 to 4 were skipped"]);
         }
         for double in [&[&[1, 2, 3, 3, 4][..]][..], &[&[1, 2, 3], &[3, 4]]] {
             assert_eq!(
                 findings(double, |_| {}, true),
-                ["record 3 was told again, after 3"]
+                ["entry 3 was delivered again after 3"]
             );
         }
         assert_eq!(
             findings(&[&[2, 3]], |_| {}, true),
-            ["records 1 to 1 were left out"]
+            ["entries 1 to 1 were skipped"]
         );
     }
 
@@ -168,11 +166,11 @@ mod tests {
         let other = |told: &mut ToldRecord| told.checksum ^= u32::from(told.number == 2);
         assert_eq!(
             findings(&[&[1, 2, 3]], other, true),
-            ["record 2 was told otherwise than the audit has it"]
+            ["entry 2 differs from the audit log"]
         );
         assert_eq!(
             findings(&[&[1, 2]], |_| {}, false),
-            ["uri:jepsen://registers-0 was never told what follows record 2"]
+            ["uri:jepsen://registers-0 never received the entries after 2"]
         );
         let follow = Call::Follow { after: 0, for_ms: 1 };
         let first = ToldRecord::new(1, &audit()[0]);

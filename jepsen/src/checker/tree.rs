@@ -33,7 +33,7 @@ pub fn check(history: &[Operation]) -> Check {
                 kept.push(next);
                 previous.and_then(|previous| broken(&previous, *previous_size, &next, &proof))
             }
-            None => Some(format!("instead of a checkpoint came {answer:?}")),
+            None => Some(format!("expected a checkpoint, got {answer:?}")),
         };
         findings.extend(wrong.map(|text| {
             Finding {

@@ -65,7 +65,7 @@ impl LimitedUse<'_> {
             return None;
         }
         let text = format!(
-            "{} has {} uses and let {} requests through",
+            "{} has {} uses but was accepted {} times",
             self.what,
             self.uses,
             let_through.len()
@@ -83,7 +83,7 @@ impl LimitedUse<'_> {
             .filter(came_before)
             .filter(|other| may_have_spent(other));
         let (spent, Self { what, uses, .. }) = (spent.count(), self);
-        let text = format!("{what} has {uses} uses, and was refused after {spent} at most");
+        let text = format!("{what} has {uses} uses but was denied after at most {spent}");
         (spent < *uses as usize).then(|| self.finding(vec![refused.id], text))
     }
 

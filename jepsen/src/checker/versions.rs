@@ -27,7 +27,7 @@ pub fn check(history: &[Operation]) -> Check {
             findings.push(Finding {
                 secret: Some(secret.to_owned()),
                 operations: vec![by, id],
-                text: format!("version {version} stood for value {other}, then for {value}"),
+                text: format!("version {version} had value {other}, and later value {value}"),
             });
         }
         let (number, by) = *numbers.entry((secret, value)).or_insert((version, id));
@@ -35,7 +35,7 @@ pub fn check(history: &[Operation]) -> Check {
             findings.push(Finding {
                 secret: Some(secret.to_owned()),
                 operations: vec![by, id],
-                text: format!("value {value}, put once, is version {number} and version {version}"),
+                text: format!("value {value} was put once but is stored as versions {number} and {version}"),
             });
         }
     }

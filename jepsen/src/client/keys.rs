@@ -44,7 +44,7 @@ impl Keys {
             ttl_ms: None,
         };
         let key = administrator.create_scaleway_key(&request).await;
-        let key = key.map_err(|error| HarnessError::about("a key for Scaleway's API", error))?;
+        let key = key.map_err(|error| HarnessError::about("creating a Scaleway API key", error))?;
         let mut keys = Self {
             principal: format!("key:{}", key.access_key),
             secret_key: key.secret_key.to_string(),

@@ -35,7 +35,7 @@ impl Tokens {
     /// # Errors
     /// Fails if a node rejects a request.
     pub async fn first(administrator: &Client) -> Result<Self, HarnessError> {
-        let refused = |error| HarnessError::about("the first token", error);
+        let refused = |error| HarnessError::about("creating the root token", error);
         administrator.put(SECRET, b"let through").await.map_err(refused)?;
         let root = administrator.make_root_token().await.map_err(refused)?;
         Ok(Self {

@@ -118,9 +118,13 @@ impl ClusterFiles {
         let mut grants = String::new();
         for account in accounts {
             let principal = account.principal();
-            let name = ClientName::parse(&principal).ok_or("a principal is no URI")?;
+            let name = ClientName::parse(&principal).ok_or("a principal is not a URI")?;
             let (certificate, key) = self.identity(account);
-            fs::create_dir_all(certificate.parent().ok_or("a certificate lies in a folder")?)?;
+            fs::create_dir_all(
+                certificate
+                    .parent()
+                    .ok_or("a certificate path has no parent directory")?,
+            )?;
             clients.issue_client(&name, valid)?.write(&certificate, &key)?;
             let mut rules = Vec::new();
             if let Some(secrets) = &account.secrets {
@@ -145,7 +149,9 @@ impl ClusterFiles {
             let mut config = self.config(node, addresses);
             for (section, key, value) in settings {
                 let section = config.entry(*section).or_insert_with(|| Table::new().into());
-                let section = section.as_table_mut().ok_or("a section is a table")?;
+                let section = section
+                    .as_table_mut()
+                    .ok_or("a configuration section is not a table")?;
                 section.insert((*key).to_owned(), value.clone());
             }
             fs::write(&self.nodes[node].config, config.to_string())?;

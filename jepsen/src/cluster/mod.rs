@@ -299,7 +299,7 @@ impl Cluster {
     /// # Errors
     /// Fails if it cannot be deleted.
     pub fn wipe(&mut self, node: usize) -> Result<(), HarnessError> {
-        assert!(!self.runs(node), "a running node's disk is not wiped");
+        assert!(!self.runs(node), "stop a node before wiping its disk");
         let data_dir = &self.files.nodes[node].data_dir;
         let wiped =
             fs::remove_dir_all(data_dir).and_then(|()| fs::DirBuilder::new().mode(0o700).create(data_dir));
@@ -318,7 +318,7 @@ impl Cluster {
         region: Region,
         draw: u64,
     ) -> Result<Option<FlippedByte>, HarnessError> {
-        assert!(!self.runs(node), "a running node's files are not changed");
+        assert!(!self.runs(node), "stop a node before corrupting its files");
         damage::flip_a_byte(&self.files.nodes[node].data_dir, region, draw)
     }
 
@@ -368,7 +368,7 @@ impl Cluster {
 
     /// Saves a copy of a stopped node's data directory.
     pub fn keep_copy_of_disk(&mut self, node: usize) {
-        assert!(!self.runs(node), "a running node's disk is not copied");
+        assert!(!self.runs(node), "stop a node before copying its disk");
         copy_directory(&self.files.nodes[node].data_dir, &self.kept_copy(node));
     }
 
@@ -377,7 +377,7 @@ impl Cluster {
     /// # Errors
     /// Fails if the files cannot be moved.
     pub fn put_kept_disk_back(&mut self, node: usize) -> Result<(), HarnessError> {
-        assert!(!self.runs(node), "a running node's disk is not replaced");
+        assert!(!self.runs(node), "stop a node before replacing its disk");
         let data_dir = &self.files.nodes[node].data_dir;
         let kept = self.kept_copy(node);
         let replaced = fs::remove_dir_all(data_dir)
@@ -447,7 +447,7 @@ impl Cluster {
         let members = self.operator.members().await.map_err(|error| error.to_string())?;
         let name = &self.files.nodes[node].name;
         let member = members.members.iter().find(|member| member.name == *name);
-        Ok(member.ok_or_else(|| format!("{name} is no member"))?.id)
+        Ok(member.ok_or_else(|| format!("{name} is not a member"))?.id)
     }
 
     /// Returns how many bytes of the log a node lags behind, according to the leader.
@@ -534,7 +534,7 @@ impl Cluster {
                 Err(lacking) => lacking,
             };
             if Instant::now() >= deadline {
-                return Err(format!("not within {} s: {lacking}", time.as_secs()));
+                return Err(format!("timed out after {} s: {lacking}", time.as_secs()));
             }
             tokio::time::sleep(Duration::from_millis(200)).await;
         }
@@ -544,7 +544,7 @@ impl Cluster {
         let mut seen = Vec::new();
         for node in 0..self.len() {
             let status = self.status(node).await;
-            seen.push(status.ok_or_else(|| format!("node {} does not answer", node + 1))?);
+            seen.push(status.ok_or_else(|| format!("node {} does not respond", node + 1))?);
         }
         if let Some(sealed) = seen.iter().find(|status| status.sealed) {
             return Err(format!(
@@ -555,7 +555,7 @@ impl Cluster {
         }
         let leader = seen[0].leader_id;
         if leader.is_none() || seen.iter().any(|status| status.leader_id != leader) {
-            return Err("the nodes do not follow one leader".to_owned());
+            return Err("the nodes do not agree on a leader".to_owned());
         }
         let committed = seen.iter().filter_map(|status| status.committed_index).max();
         if seen.iter().any(|status| status.applied_index < committed) {

@@ -158,7 +158,10 @@ impl Network {
             network.build()?;
             return Ok(network);
         }
-        Err(HarnessError(format!("{} harnesses run already", MOST_NUMBER)))
+        Err(HarnessError(format!(
+            "no network number is free: at least {} harnesses are already running",
+            MOST_NUMBER
+        )))
     }
 
     /// Returns a node's IP address.
@@ -249,7 +252,7 @@ impl Network {
             .stderr(Stdio::piped())
             .spawn()
             .map_err(|error| about(error.to_string()))?;
-        let mut input = restore.stdin.take().expect("its input is ours");
+        let mut input = restore.stdin.take().expect("stdin is piped");
         input
             .write_all(rules.as_bytes())
             .map_err(|error| about(error.to_string()))?;

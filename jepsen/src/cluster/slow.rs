@@ -110,7 +110,7 @@ impl Proxy {
             .spawn()
             .map_err(about)?;
         let mut listens = [0];
-        let mut said = child.stdout.take().expect("its output is ours");
+        let mut said = child.stdout.take().expect("stdout is piped");
         let heard = said.read_exact(&mut listens);
         let proxy = Self { child };
         heard.map_err(about)?;

@@ -61,7 +61,7 @@ impl Recorder {
             invoked_ns: self.now_ns(),
             completed_ns: None,
             outcome: Outcome::Info {
-                reason: "under way when the run ended".to_owned(),
+                reason: "still in progress when the run ended".to_owned(),
             },
             request_id: None,
         });

@@ -38,7 +38,7 @@ impl Weights {
             }
             left -= weight;
         }
-        unreachable!("what was drawn is below the sum of the weights")
+        unreachable!("the random number is below the sum of the weights")
     }
 }
 

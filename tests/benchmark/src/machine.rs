@@ -70,7 +70,7 @@ fn said(program: &Path, arguments: &[&str]) -> Result<String, Failure> {
         .output()
         .map_err(|error| format!("{}: {error}", program.display()))?;
     if !output.status.success() {
-        return Err(format!("{} ended with {}", program.display(), output.status).into());
+        return Err(format!("{} failed: {}", program.display(), output.status).into());
     }
     let text = String::from_utf8_lossy(&output.stdout);
     Ok(text.lines().next().unwrap_or_default().to_owned())

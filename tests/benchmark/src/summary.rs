@@ -34,16 +34,16 @@ const LINES: [(About, &str); 10] = [
     (About::PutsAtAll, "[puts](#put) at all three nodes"),
     (
         About::GetsAtLeader,
-        "[gets](#get) at the leader, each recorded by a majority before the answer",
+        "[gets](#get) at the leader, each audited by a quorum before the response",
     ),
-    (About::GetsAtAll, "[gets](#get) at all three nodes, recorded too"),
+    (About::GetsAtAll, "[gets](#get) at all three nodes, also audited"),
     (
         About::Polls,
         "[polls](#poll) that find nothing new, at one follower",
     ),
     (
         About::HalfOfHighest,
-        "the slowest hundredth of puts at [half of the highest rate](#latency-at-half-of-the-highest-rate)",
+        "p99 of puts at [half of the highest rate](#latency-at-half-of-the-highest-rate)",
     ),
     (
         About::VaultPuts,

@@ -19,9 +19,9 @@ pub fn compile(source: &Path, folder: &Path) -> PathBuf {
         .args(["-shared", "-fPIC", "-O1", "-o"])
         .args([&*made, source])
         .status()
-        .expect("a C compiler is there: RocksDB is built with it");
+        .expect("cc is installed, because RocksDB needs it too");
     assert!(compiled.success(), "{} does not compile", source.display());
     // Rename atomically, because other processes may be compiling the same library.
-    fs::rename(&made, &library).expect("the library is put in its place");
+    fs::rename(&made, &library).expect("the library is renamed into place");
     library
 }

@@ -58,8 +58,8 @@ impl FaultLayer {
             overwritten: notes.join("overwritten"),
             clock_offset: folder.join("clock-offset"),
         };
-        fs::create_dir_all(&layer.removed).expect("a folder for removed files");
-        fs::create_dir_all(&layer.overwritten).expect("a folder for bytes that were written over");
+        fs::create_dir_all(&layer.removed).expect("the directory for removed files is created");
+        fs::create_dir_all(&layer.overwritten).expect("the directory for overwritten bytes is created");
         fs::write(&layer.library, LIBRARY).expect("the library is written");
         layer.set_clock_offset_ms(0);
         layer
@@ -98,7 +98,7 @@ impl FaultLayer {
     pub fn forget_durable_removals(&self) {
         // List the files before reading the journal. A directory sync after a file's deletion cannot list
         // that file.
-        let kept = files_below(&self.removed).expect("a folder");
+        let kept = files_below(&self.removed).expect("the directory is accessible");
         let synced = Synced::read(&self.synced);
         let named: HashSet<FileIdentity> = synced
             .directories
@@ -107,7 +107,7 @@ impl FaultLayer {
             .map(|(_, identity)| *identity)
             .collect();
         for file in kept.iter().filter(|file| !named.contains(&identity(file))) {
-            fs::remove_file(file).expect("it can be removed");
+            fs::remove_file(file).expect("the path can be removed");
         }
     }
 
@@ -123,23 +123,23 @@ impl FaultLayer {
         let before = tree(data_dir);
         // Move everything aside. Whatever is not linked back is deleted with that directory.
         let aside = self.removed.with_extension("aside");
-        fs::create_dir(&aside).expect("a folder");
+        fs::create_dir(&aside).expect("the directory is accessible");
         for entry in fs::read_dir(data_dir).expect("the data directory can be read") {
             let entry = entry.expect("an entry");
-            fs::rename(entry.path(), aside.join(entry.file_name())).expect("it can be moved");
+            fs::rename(entry.path(), aside.join(entry.file_name())).expect("the entry can be moved");
         }
         let mut contents = HashMap::new();
         for file in [&aside, &self.removed]
             .into_iter()
-            .flat_map(|folder| files_below(folder).expect("a folder"))
+            .flat_map(|folder| files_below(folder).expect("the directory is accessible"))
         {
             contents.insert(identity(&file), file);
         }
         let back = self.bring_back(&contents);
         synced.restore(identity(data_dir), data_dir, &contents);
-        fs::remove_dir_all(&aside).expect("it can be removed");
-        fs::remove_dir_all(&self.removed).expect("it can be removed");
-        fs::create_dir(&self.removed).expect("a folder");
+        fs::remove_dir_all(&aside).expect("the path can be removed");
+        fs::remove_dir_all(&self.removed).expect("the path can be removed");
+        fs::create_dir(&self.removed).expect("the directory is accessible");
         self.take_as_durable(data_dir);
         let mut lost = losses(&before, &tree(data_dir));
         lost.extend(before.into_iter().filter_map(|(file, entry)| {
@@ -178,7 +178,8 @@ impl FaultLayer {
                 let within = bytes
                     .len()
                     .min(usize::try_from(length - at).unwrap_or(usize::MAX));
-                file.write_all_at(&bytes[..within], *at).expect("it is written");
+                file.write_all_at(&bytes[..within], *at)
+                    .expect("the old bytes are written back");
             }
             let bytes = records.iter().map(|(_, bytes)| bytes.len() as u64).sum();
             back.insert(*identity, bytes);
@@ -199,8 +200,8 @@ impl FaultLayer {
             lines += &line;
         }
         fs::write(&self.synced, lines).expect("the records are written");
-        fs::remove_dir_all(&self.overwritten).expect("it can be removed");
-        fs::create_dir(&self.overwritten).expect("a folder");
+        fs::remove_dir_all(&self.overwritten).expect("the path can be removed");
+        fs::create_dir(&self.overwritten).expect("the directory is accessible");
     }
 }
 
@@ -257,11 +258,11 @@ impl Synced {
             let path = at.join(name);
             match contents.get(identity) {
                 Some(content) => {
-                    fs::hard_link(content, &path).expect("the file gets its name");
+                    fs::hard_link(content, &path).expect("the hard link is created");
                     let kept = self.files.get(identity).copied().unwrap_or(0);
                     let file = OpenOptions::new().write(true).open(&path).expect("a file");
                     if kept < file.metadata().expect("its size").len() {
-                        file.set_len(kept).expect("the file can be cut");
+                        file.set_len(kept).expect("the file can be truncated");
                     }
                 }
                 None => {
@@ -278,12 +279,15 @@ impl Synced {
 /// Lists a directory and everything below it, by relative path.
 fn tree(directory: &Path) -> BTreeMap<PathBuf, Entry> {
     fn walk(root: &Path, path: &Path, found: &mut BTreeMap<PathBuf, Entry>) {
-        let metadata = fs::metadata(path).expect("it is there");
+        let metadata = fs::metadata(path).expect("the path exists");
         let entry = Entry {
             identity: identity(path),
             bytes: metadata.is_file().then_some(metadata.len()),
         };
-        let relative = path.strip_prefix(root).expect("it lies below").to_owned();
+        let relative = path
+            .strip_prefix(root)
+            .expect("the path is below the root")
+            .to_owned();
         found.insert(relative, entry);
         if metadata.is_dir() {
             for entry in fs::read_dir(path).expect("a directory") {
@@ -339,7 +343,7 @@ fn losses(before: &BTreeMap<PathBuf, Entry>, after: &BTreeMap<PathBuf, Entry>) -
 type FileIdentity = (u64, u64, u64);
 
 fn identity(path: &Path) -> FileIdentity {
-    let metadata = fs::metadata(path).expect("it is there");
+    let metadata = fs::metadata(path).expect("the path exists");
     let born = metadata.created().ok();
     let born = born.and_then(|born| born.duration_since(UNIX_EPOCH).ok());
     let birth_ns = born.map_or(0, |born| u64::try_from(born.as_nanos()).unwrap_or(0));
@@ -365,8 +369,8 @@ pub fn files_below(directory: &Path) -> io::Result<Vec<PathBuf>> {
 pub fn copy_directory(from: &Path, to: &Path) {
     fs::create_dir_all(to).expect("a directory");
     for file in files_below(from).expect("a directory") {
-        let target = to.join(file.strip_prefix(from).expect("it lies below"));
-        fs::create_dir_all(target.parent().expect("it lies in a directory")).expect("a directory");
+        let target = to.join(file.strip_prefix(from).expect("the path is below the root"));
+        fs::create_dir_all(target.parent().expect("the path has a parent")).expect("a directory");
         fs::copy(&file, &target).expect("a copy");
     }
 }
@@ -381,12 +385,12 @@ mod tests {
     #[test]
     fn a_torn_record_hides_no_other() {
         let folder = std::env::temp_dir().join(format!("conclave-torn-record-{}", std::process::id()));
-        fs::create_dir_all(&folder).expect("a folder");
+        fs::create_dir_all(&folder).expect("the directory is accessible");
         let records = folder.join("synced.records");
         let text = "\nF 1 2 3 4096;\nD 1 5 6 /a/1/2/3/b/1/\nF 1 7 8 10;\nF 1 2 3 80";
         fs::write(&records, text).expect("written");
         let synced = Synced::read(&records);
-        fs::remove_dir_all(&folder).expect("it can be removed");
+        fs::remove_dir_all(&folder).expect("the path can be removed");
         assert_eq!(synced.files, HashMap::from([((1, 2, 3), 4096), ((1, 7, 8), 10)]));
         assert!(synced.directories.is_empty());
     }

@@ -128,7 +128,7 @@ pub fn in_bounded_memory<T>(input_bytes: usize, read: impl FnOnce() -> T) -> T {
     let limit_bytes = CONSTANT_BYTES + BYTES_PER_BYTE * input_bytes;
     assert!(
         held.bytes_max <= limit_bytes,
-        "{} bytes were held to read {input_bytes}; at most {limit_bytes} may be",
+        "parsing used {} bytes of memory for {input_bytes} bytes of input; the limit is {limit_bytes}",
         held.bytes_max
     );
     result
@@ -146,14 +146,17 @@ pub fn read_alike<T, E>(
 ) -> Option<T> {
     let record = in_bounded_memory(input.len(), || read(input)).ok()?;
     let written = write(&record);
-    assert!(written.len() <= input.len(), "it is written longer than it was");
+    assert!(
+        written.len() <= input.len(),
+        "the re-encoded record is longer than the input"
+    );
     let Ok(again) = read(&written) else {
-        panic!("what was written is not read")
+        panic!("the re-encoded record does not parse")
     };
     assert_eq!(
         write(&again),
         written,
-        "what was written is read as something else"
+        "the re-encoded record parses as a different one"
     );
     Some(record)
 }

@@ -82,7 +82,7 @@ async fn open(target: &Target) -> Result<TlsStream<TcpStream>, Failure> {
     if answer.starts_with("HTTP/1.1 200 ") {
         Ok(stream)
     } else {
-        Err(format!("a stream was refused: {answer}").into())
+        Err(format!("the node rejected a stream: {answer}").into())
     }
 }
 

@@ -91,7 +91,7 @@ pub async fn round<D: Driver>(plan: Plan, drivers: Vec<D>, servers: &[u32]) -> R
 /// Fails if any secret was not created.
 pub async fn fill<C: Cluster>(cluster: &C, secrets: &Secrets) -> Result<Duration, Failure> {
     let count = secrets.count() as u64;
-    say(format!("{}: filling in {count} secrets", cluster.name()));
+    say(format!("{}: loading {count} secrets", cluster.name()));
     let callers = (0..FILLERS).map(|client| cluster.filling(client % cluster.len(), secrets));
     let started = tokio::time::Instant::now();
     let progress = Progress::default();
@@ -109,10 +109,10 @@ pub async fn fill<C: Cluster>(cluster: &C, secrets: &Secrets) -> Result<Duration
     let filled = tokio::select! {
         biased;
         filled = filling => filled,
-        () = saying => unreachable!("it says so until all is filled"),
+        () = saying => unreachable!("the progress loop never ends"),
     };
     match filled.reasons().iter().next() {
-        Some((reason, _)) => Err(format!("{} secrets were not made: {reason}", filled.errors()).into()),
+        Some((reason, _)) => Err(format!("{} secrets were not created: {reason}", filled.errors()).into()),
         None => Ok(started.elapsed()),
     }
 }

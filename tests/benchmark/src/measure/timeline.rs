@@ -21,7 +21,7 @@ pub struct RecordingDriver<D> {
 impl<D: Driver> Driver for RecordingDriver<D> {
     async fn perform(&mut self, number: u64) -> Result<(), String> {
         let performed = tokio::time::timeout(self.patience, self.driver.perform(number)).await;
-        performed.unwrap_or_else(|_| Err("took too long".to_owned()))?;
+        performed.unwrap_or_else(|_| Err("timed out".to_owned()))?;
         self.moments.note();
         Ok(())
     }

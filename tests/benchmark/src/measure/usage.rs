@@ -26,10 +26,15 @@ impl Usage {
         };
         let stat = read("stat")?;
         // The second field is the program's name in parentheses, and can contain any character.
-        let after_name = stat.rsplit_once(") ").ok_or("a stat without a name")?.1;
+        let after_name = stat
+            .rsplit_once(") ")
+            .ok_or("the process's stat file has no name field")?
+            .1;
         let fields: Vec<&str> = after_name.split(' ').collect();
         let ticks = |index: usize| fields.get(index).and_then(|text| text.parse::<u64>().ok());
-        let ticks = ticks(11).zip(ticks(12)).ok_or("a stat without times")?;
+        let ticks = ticks(11)
+            .zip(ticks(12))
+            .ok_or("the process's stat file has no CPU times")?;
         let ticks_per_s = rustix::param::clock_ticks_per_second();
         let status = read("status")?;
         Ok(Self {

@@ -20,7 +20,7 @@ pub async fn run(options: &Options) -> Result<Section, Failure> {
     let secrets = secrets(options.disk_secrets as usize);
     let mut table = Table::new(&[
         "program",
-        "filled in, s",
+        "load time, s",
         "data directory, MiB by node",
         "files by node",
     ]);
@@ -31,7 +31,7 @@ pub async fn run(options: &Options) -> Result<Section, Failure> {
 
     let follower = (conclave.leader().await? + 1) % conclave.len();
     conclave.stop(follower).await?;
-    say("conclave: looking at what a follower stored");
+    say("conclave: inspecting a follower's data directory");
     let (accounts, beside_audit) = accounts(conclave.data_dir(follower))?;
     accounts.show();
     drop(conclave);
@@ -41,7 +41,7 @@ pub async fn run(options: &Options) -> Result<Section, Failure> {
     sleep(SETTLING).await;
     table.row(row(&etcd, their_fill)?);
     table.verdict(
-        "at most 100 MiB beside audit, at 100,000 secrets of 256 bytes",
+        "at most 100 MiB without the audit log, at 100,000 secrets of 256 bytes",
         format!(
             "{} MiB at {} secrets of {VALUE_BYTES} bytes",
             thousands(beside_audit),
@@ -71,7 +71,7 @@ fn row<C: Cluster>(cluster: &C, filled: Duration) -> Result<[String; 4], Failure
 /// Returns the breakdown of a stopped node's data directory, and its size in MiB without the audit column
 /// families.
 fn accounts(data_dir: &Path) -> Result<(Table, f64), Failure> {
-    let mut table = Table::new(&["of a follower of conclave's, stopped", "MiB"]);
+    let mut table = Table::new(&["a stopped Conclave follower", "MiB"]);
     let total = taken(data_dir)?.bytes;
     let (mut in_tables, mut audit) = (0, 0);
     for (family, bytes) in state_tables(data_dir)? {
@@ -88,14 +88,17 @@ fn accounts(data_dir: &Path) -> Result<(Table, f64), Failure> {
         taken(&data_dir.join("log"))?.bytes,
     );
     let rest = [
-        ("state: what is no table", state.saturating_sub(in_tables)),
+        ("state: other files", state.saturating_sub(in_tables)),
         ("log", log),
         (
-            "a snapshot, as far as it shares no files with the state",
+            "snapshot files not shared with the state",
             total.saturating_sub(state + log),
         ),
         ("all", total),
-        ("all beside the audit's four tables", total.saturating_sub(audit)),
+        (
+            "all except the audit column families",
+            total.saturating_sub(audit),
+        ),
     ];
     for (what, bytes) in rest {
         table.row([what.to_owned(), thousands(mebibytes(bytes))]);

@@ -23,7 +23,7 @@ pub async fn run(options: &Options, peers: &Peers) -> Result<Section, Failure> {
     let mut table = Table::new(&[
         "work",
         "program",
-        "highest rate per second",
+        "maximum rate per second",
         "median ms at half of it",
         "p99 ms",
         "p99 ÷ median",

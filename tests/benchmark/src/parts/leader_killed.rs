@@ -93,10 +93,7 @@ async fn pause_ms<C: Cluster>(cluster: &mut C, secrets: &Secrets) -> Result<f64,
     load.abort();
     cluster.start_node(leader)?;
     let pause_ms = pause.as_secs_f64() * 1_000.0;
-    say(format!(
-        "{}: writes stood still for {pause_ms:.0} ms",
-        cluster.name()
-    ));
+    say(format!("{}: writes stalled for {pause_ms:.0} ms", cluster.name()));
     cluster.wait_until_serving().await?;
     Ok(pause_ms)
 }

@@ -71,16 +71,14 @@ async fn rates(
         joined.push(round(plan(None, options.seconds), joiners, &servers).await?);
     }
     let mut table = Table::new(&HEADINGS);
-    for (what, rounds) in [("keys made", &made), ("machines joined", &joined)] {
+    for (what, rounds) in [("auth keys created", &made), ("devices enrolled", &joined)] {
         table.row(row(
             &format!("{what}, {clients} clients at the leader"),
             "conclave",
             rounds,
         ));
     }
-    table.remark(
-        "Each machine makes a key pair and a certificate request: that is the generator's processor time.",
-    );
+    table.remark("The generator's CPU time is spent on each device's key pair and certificate request.");
     Ok(table)
 }
 
@@ -103,19 +101,19 @@ async fn deleted(cluster: &Conclave, tailnet: &Tailnet, auth_key: &Arc<str>) -> 
             polls_ms.push(served.polls_ms);
         }
         if number % 10 == 9 {
-            say(format!("conclave: {} machines deleted", number + 1));
+            say(format!("conclave: {} devices deleted", number + 1));
         }
     }
     let mut table = Table::new(&[
-        "a machine that was deleted",
+        "deleted device",
         "tries",
-        "served last by any node, ms after the answer",
+        "last served by any node, ms after the deletion",
     ]);
     let (gets, polls) = (Spread::of(gets_ms).most(), Spread::of(polls_ms).most());
     table.row(["gets".to_owned(), TRIES.to_string(), thousands(gets)]);
     table.row(["unchanged polls".to_owned(), TRIES.to_string(), thousands(polls)]);
     table.verdict(
-        "no get after the answer",
+        "no get after the deletion",
         format!("{} ms", thousands(gets)),
         gets <= 0.0,
     );
@@ -165,7 +163,7 @@ async fn served_after_deletion(
     });
     ended
         .await
-        .map_err(|_| "a machine that was deleted is served on")??;
+        .map_err(|_| "a deleted device is still being served")??;
     Ok(served)
 }
 
@@ -196,28 +194,24 @@ async fn memory(options: &Options) -> Result<Table, Failure> {
     let auth_key = Tailnet::make(&cluster).await?.auth_key(&cluster).await?;
     let empty = Memory::of(&cluster).await?;
     let count = u64::from(options.machines);
-    say(format!("conclave: {count} machines join"));
+    say(format!("conclave: enrolling {count} devices"));
     let nodes: Vec<usize> = (0..cluster.len()).collect();
     let target = |node: usize| -> &Target { cluster.target(node) };
     let joiners = spread_over(&nodes, JOINERS).map(|node| Joiner::new(target(node), &auth_key));
     let began = Instant::now();
     let joined = drive(Plan::of_operations(count), joiners.collect(), Progress::default()).await;
     if let Some((reason, times)) = joined.reasons().iter().next() {
-        return Err(format!("{times} machines did not join: {reason}").into());
+        return Err(format!("{times} devices failed to enroll: {reason}").into());
     }
     let took = began.elapsed();
     sleep(SETTLING).await;
     let full = Memory::of(&cluster).await?;
-    let mut table = Table::new(&[
-        "memory of a node, leader first",
-        "resident MiB",
-        "of that in no file, MiB",
-    ]);
-    for (when, memory) in [("empty".to_owned(), &empty), (format!("{count} machines"), &full)] {
+    let mut table = Table::new(&["memory of a node, leader first", "resident MiB", "anonymous MiB"]);
+    for (when, memory) in [("empty".to_owned(), &empty), (format!("{count} devices"), &full)] {
         table.row([when, memory.resident(), memory.anonymous()]);
     }
     table.remark(format!(
-        "They joined within {:.0} s, at all three nodes.",
+        "They enrolled in {:.0} s, through all three nodes.",
         took.as_secs_f64()
     ));
     Ok(table)

@@ -49,7 +49,7 @@ pub async fn run(options: &Options) -> Result<Section, Failure> {
         ],
     );
     memory.remark(format!(
-        "{} secrets were filled in within {:.0} s, by 256 clients of all three nodes.",
+        "{} secrets were loaded in {:.0} s, by 256 clients of all three nodes.",
         options.secrets,
         filled.as_secs_f64()
     ));
@@ -156,8 +156,8 @@ fn memory(options: &Options, looks: [(&str, Memory); 3]) -> (Table, Line) {
     let mut table = Table::new(&[
         "memory of a node, leader first",
         "resident MiB",
-        "of that in no file, MiB",
-        "largest node, less an empty one, per secret, bytes",
+        "anonymous MiB",
+        "growth of the largest node per secret, bytes",
     ]);
     let empty_mib = looks[0].1.most_mib();
     for (when, memory) in &looks {
@@ -217,11 +217,14 @@ async fn restart(options: &Options, cluster: &mut Conclave, secrets: &Secrets) -
         }
         all.push(started.elapsed().as_secs_f64());
     }
-    let mut table = Table::new(&["restart, from the process's start to the first get answered", "s"]);
+    let mut table = Table::new(&["restart, from process start to the first successful get", "s"]);
     let (one, killed, all) = (Spread::of(one), Spread::of(killed), Spread::of(all));
     table.row(["a follower, stopped with SIGTERM".to_owned(), one.to_string()]);
     table.row(["a follower, killed".to_owned(), killed.to_string()]);
-    table.row(["all three at once, until each serves".to_owned(), all.to_string()]);
+    table.row([
+        "all three together, until each is ready".to_owned(),
+        all.to_string(),
+    ]);
     table.verdict(
         "restart to serving at 1,000,000 secrets at most 5 s",
         format!("{one} s at {} secrets", options.secrets),
@@ -281,7 +284,7 @@ async fn wiped(options: &Options, cluster: &mut Conclave, secrets: &Secrets) -> 
         ]
     };
     table.row(row("before", before, away));
-    table.row(row("the node is away", away, back));
+    table.row(row("while the node is down", away, back));
     table.row(row(
         "from its start, with an empty disk, until it votes",
         back,
@@ -291,7 +294,7 @@ async fn wiped(options: &Options, cluster: &mut Conclave, secrets: &Secrets) -> 
     table.row(row("after that", serves, end));
     let slower = 100.0 * (1.0 - moments.per_second(back, voter) / moments.per_second(before, away));
     table.verdict(
-        "the others at most 20 % slower meanwhile",
+        "the other nodes at most 20 % slower during the recovery",
         format!("{slower:.0} % at {} secrets", options.secrets),
         slower <= 20.0,
     );
@@ -312,7 +315,7 @@ async fn wait_until_voter(cluster: &Conclave, node: usize) -> Result<(), Failure
             return Ok(());
         }
         if started.elapsed() > READY_TIMEOUT {
-            return Err(format!("{name} is no voter after {} s", READY_TIMEOUT.as_secs()).into());
+            return Err(format!("{name} is not a voter after {} s", READY_TIMEOUT.as_secs()).into());
         }
         sleep(Duration::from_millis(100)).await;
     }

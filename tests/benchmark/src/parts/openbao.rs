@@ -102,7 +102,7 @@ pub(super) async fn round_of<C: ServesVault>(
 /// Sets up an application and creates each secret with its token.
 async fn ready<C: ServesVault>(cluster: &C, secrets: &Secrets) -> Result<Application, Failure> {
     say(format!(
-        "{}: filling in {} secrets by Vault's API",
+        "{}: loading {} secrets through Vault's API",
         C::PROGRAM,
         secrets.count()
     ));

@@ -155,9 +155,7 @@ impl Peers {
             ratio.median() >= 1.0,
         );
         let processor = ours.ratio(&theirs, |round| round.server_us.iter().sum());
-        table.remark(format!(
-            "It takes the nodes {processor} × the handler's processor time."
-        ));
+        table.remark(format!("The nodes use {processor} × the handler's CPU time."));
         Ok(Section {
             lines: vec![Line {
                 about: About::Polls,
@@ -178,7 +176,7 @@ pub(super) const HEADINGS: [&str; 8] = [
     "per second",
     "median ms",
     "p99 ms",
-    "processor µs per operation: servers, leader first; generator",
+    "CPU µs per operation: servers, leader first; generator",
     "written to disk per operation, all nodes, bytes",
     "errors",
 ];

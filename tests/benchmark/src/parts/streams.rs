@@ -106,7 +106,11 @@ async fn times_ms(client: &Client, after: u64, through: u64) -> Result<Vec<u64>,
                 break received.event;
             }
         };
-        times_ms.push(event.data["time_ms"].as_u64().ok_or("a record without a time")?);
+        times_ms.push(
+            event.data["time_ms"]
+                .as_u64()
+                .ok_or("an audit entry has no time")?,
+        );
     }
     Ok(times_ms)
 }
@@ -118,7 +122,7 @@ fn puts(without: &Side, with: &Side) -> Table {
         "median ms",
         "p99 ms",
         "errors",
-        "processor µs per put: servers, leader first; generator and readers",
+        "CPU µs per put: servers, leader first; generator and readers",
         "resident MiB of the leader",
     ]);
     for (streams, side) in [(0, without), (STREAMS, with)] {
@@ -141,7 +145,7 @@ fn puts(without: &Side, with: &Side) -> Table {
 }
 
 fn lags(told: &[StreamResults]) -> Table {
-    let mut table = Table::new(&["from a record to its receipt by each stream", "ms"]);
+    let mut table = Table::new(&["delivery lag from audit entry to stream", "ms"]);
     for (share, name) in [(0.5, "median"), (0.99, "p99"), (1.0, "longest")] {
         let lags = Spread::of(told.iter().map(|told| told.lags.latency_ms(share)));
         table.row([name.to_owned(), lags.to_string()]);

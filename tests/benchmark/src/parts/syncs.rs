@@ -23,7 +23,7 @@ pub async fn run(options: &Options) -> Result<Section, Failure> {
     let mut table = Table::new(&[
         "work",
         "program",
-        "per second, while each sync is stopped for",
+        "per second, under strace",
         "syncs per second: leader, followers",
         "operations per sync of the leader",
     ]);

@@ -57,7 +57,7 @@ impl WriteBreakdown {
             }
         }
         table.row([
-            "all else: logs, in whole pages, and what the file system notes itself".to_owned(),
+            "other: Raft logs, in whole pages, and file system metadata".to_owned(),
             thousands(rest / self.operations),
         ]);
         table.row([

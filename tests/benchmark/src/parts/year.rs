@@ -28,7 +28,7 @@ pub async fn run(options: &Options) -> Result<Section, Failure> {
 
     say(format!("conclave: exporting and verifying {records} records"));
     let bundle = options.setup.folder.join("year.bundle");
-    let path = bundle.to_str().ok_or("a folder's name is not UTF-8")?;
+    let path = bundle.to_str().ok_or("the path of --folder is not UTF-8")?;
     let keys = cluster.command(&["audit", "key"]).await?;
     let exported = seconds(cluster.command(&["audit", "export", "--output", path])).await?;
     let verified = seconds(cluster.command(&["audit", "verify", path, "--key", &keys])).await?;
@@ -45,13 +45,9 @@ pub async fn run(options: &Options) -> Result<Section, Failure> {
     let count = records as f64;
     // A year's proofs are longer, by one hash for each doubling of the tree.
     let longer = ((YEAR_S * RECORDS_PER_S).log2().ceil() - count.log2().ceil()) * PROOF_HASH_BYTES;
-    let mut table = Table::new(&["", "measured, for each record", "a day", "a year"]);
+    let mut table = Table::new(&["", "measured per entry", "a day", "a year"]);
     for (what, bytes, later) in [
-        (
-            "disk of each node, while records are kept there",
-            stored_bytes,
-            0.0,
-        ),
+        ("disk of each node, while entries are retained", stored_bytes, 0.0),
         (
             "a bundle or an archive of them, with proofs",
             bundle_bytes,
@@ -72,10 +68,7 @@ pub async fn run(options: &Options) -> Result<Section, Failure> {
             size(YEAR_S),
         ]);
     }
-    for (what, took) in [
-        ("to export it", exported),
-        ("to verify it, on one processor", verified),
-    ] {
+    for (what, took) in [("to export it", exported), ("to verify it, on one CPU", verified)] {
         let time = |seconds| {
             format!(
                 "{} h",

@@ -99,7 +99,7 @@ impl Conclave {
             let client = self.client.at(node);
             eventually("new grants", async || {
                 match client.status().await?.grants_digest {
-                    digest if digest == before => Err("the former ones are in force".into()),
+                    digest if digest == before => Err("the old grants are still in effect".into()),
                     _ => Ok(()),
                 }
             })
@@ -148,10 +148,10 @@ impl Conclave {
     /// Fails after [`READY_TIMEOUT`].
     pub async fn wait_until_node_serves(&self, node: usize, name: &str) -> Result<(), Failure> {
         let client = self.client.at(node).with_timeout(ASK_TIMEOUT);
-        eventually("a node that was started again", async || {
+        eventually("a restarted node", async || {
             let status = client.status().await?;
             if status.sealed || status.leader_id.is_none() {
-                return Err("it is sealed, or knows no leader".into());
+                return Err("it is sealed or has no leader".into());
             }
             client.get(name, None).await?;
             Ok(())
@@ -197,7 +197,7 @@ impl Cluster for Conclave {
             .node_ids
             .iter()
             .position(|id| *id == readiness.leader_id);
-        leader.ok_or_else(|| "the leader is none of the nodes".into())
+        leader.ok_or_else(|| "the leader is not one of the nodes".into())
     }
 
     fn filling(&self, node: usize, secrets: &Secrets) -> Caller {

@@ -162,9 +162,9 @@ impl Cluster for Etcd {
                 leaders.push(status.leader);
             }
             if leaders.windows(2).any(|pair| pair[0] != pair[1]) {
-                return Err("they follow several".into());
+                return Err("the nodes disagree on the leader".into());
             }
-            leads.ok_or_else(|| "none leads".into())
+            leads.ok_or_else(|| "there is no leader".into())
         })
         .await
     }
@@ -229,7 +229,7 @@ impl EtcdCaller {
         if protobuf::bytes(found, 5)?.len() == self.secrets.value_bytes() {
             Ok(())
         } else {
-            Err("etcd has another value".to_owned())
+            Err("etcd returned a value of the wrong size".to_owned())
         }
     }
 }

@@ -42,7 +42,7 @@ impl GrpcConnection {
     /// Returns a description if there is no response or its status is not OK.
     pub async fn call(&mut self, method: &str, message: &[u8]) -> Result<Bytes, String> {
         let answered = timeout(CALL_TIMEOUT, self.try_call(method, message)).await;
-        let answer = answered.unwrap_or_else(|_| Err("no answer for 60 s".into()));
+        let answer = answered.unwrap_or_else(|_| Err("no response within 60 s".into()));
         if answer.is_err() {
             self.sender = None;
             tokio::time::sleep(RETRY_DELAY).await;
@@ -96,12 +96,12 @@ fn framed(message: &[u8]) -> Result<Bytes, String> {
 
 fn unframed(mut body: Bytes) -> Result<Bytes, String> {
     if body.len() < FRAME_HEAD_BYTES {
-        return Err("an answer without a message".into());
+        return Err("the response has no message".into());
     }
     let message = body.split_off(FRAME_HEAD_BYTES);
     let length = u32::from_be_bytes([body[1], body[2], body[3], body[4]]);
     if body[0] != 0 || usize::try_from(length) != Ok(message.len()) {
-        return Err("an answer that is not one plain message".into());
+        return Err("the response is not a single uncompressed message".into());
     }
     Ok(message)
 }

@@ -126,7 +126,9 @@ async fn eventually<T>(what: &str, mut ask: impl AsyncFnMut() -> Result<T, Failu
         match ask().await {
             Ok(answer) => return Ok(answer),
             Err(reason) if tokio::time::Instant::now() >= deadline => {
-                return Err(format!("{what}: not within {} s: {reason}", READY_TIMEOUT.as_secs()).into());
+                return Err(
+                    format!("{what}: timed out after {} s: {reason}", READY_TIMEOUT.as_secs()).into(),
+                );
             }
             Err(_) => tokio::time::sleep(POLL_INTERVAL).await,
         }

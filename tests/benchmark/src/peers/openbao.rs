@@ -155,7 +155,7 @@ impl ServesVault for OpenBao {
                 .iter()
                 .any(|member| member.leader && member.node_id == *name)
         };
-        let leader = (0..NODES).find(leads).ok_or("none leads")?;
+        let leader = (0..NODES).find(leads).ok_or("there is no leader")?;
         let nodes = (0..NODES).map(|offset| (leader + offset) % NODES);
         let pids = nodes.map(|node| self.processes[node].pid()).collect();
         Ok((self.targets[leader].clone(), pids))

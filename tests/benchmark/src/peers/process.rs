@@ -34,7 +34,7 @@ impl Process {
             .kill_on_drop(true)
             .spawn()
             .map_err(|error| format!("setpriv: {error}"))?;
-        let pid = child.id().ok_or("it ended at once")?;
+        let pid = child.id().ok_or("the process exited immediately")?;
         Ok(Self { child, pid })
     }
 

@@ -34,7 +34,7 @@ pub fn fields(mut message: &[u8], wanted: u64) -> Result<Vec<Value<'_>>, String>
             VARINT => Value::Number(varint(&mut message)?),
             LENGTH_DELIMITED => {
                 let length = usize::try_from(varint(&mut message)?).map_err(|error| error.to_string())?;
-                let (bytes, rest) = message.split_at_checked(length).ok_or("a field is cut off")?;
+                let (bytes, rest) = message.split_at_checked(length).ok_or("a field is truncated")?;
                 message = rest;
                 Value::Bytes(bytes)
             }
@@ -54,7 +54,7 @@ pub fn fields(mut message: &[u8], wanted: u64) -> Result<Vec<Value<'_>>, String>
 pub fn number(message: &[u8], wanted: u64) -> Result<u64, String> {
     match fields(message, wanted)?.last() {
         Some(Value::Number(number)) => Ok(*number),
-        Some(Value::Bytes(_)) => Err(format!("field {wanted} is no number")),
+        Some(Value::Bytes(_)) => Err(format!("field {wanted} is not a number")),
         None => Ok(0),
     }
 }
@@ -85,14 +85,14 @@ fn put_varint(message: &mut BytesMut, mut number: usize) {
 fn varint(message: &mut &[u8]) -> Result<u64, String> {
     let mut number = 0;
     for shift in (0..64).step_by(7) {
-        let (first, rest) = message.split_first().ok_or("a number is cut off")?;
+        let (first, rest) = message.split_first().ok_or("a varint is truncated")?;
         *message = rest;
         number |= u64::from(first & 0x7f) << shift;
         if first & 0x80 == 0 {
             return Ok(number);
         }
     }
-    Err("a number is too long".to_owned())
+    Err("a varint is too long".to_owned())
 }
 
 #[cfg(test)]

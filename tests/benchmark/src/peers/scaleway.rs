@@ -55,7 +55,7 @@ impl ScalewayLister {
         let made: Value = serde_json::from_str(&cluster.command(&made).await?)?;
         let said = |field: &str| match made[field].as_str() {
             Some(text) => Ok(text.to_owned()),
-            None => Err(format!("a key without {field}")),
+            None => Err(format!("the new key has no {field}")),
         };
         Ok(Self {
             connection: Connection::new(target.clone()),

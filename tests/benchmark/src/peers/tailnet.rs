@@ -179,5 +179,5 @@ async fn ask(
 
 fn text<'v>(answer: &'v Value, field: &str) -> Result<&'v str, Failure> {
     let text = answer[field].as_str();
-    text.ok_or_else(|| format!("an answer without {field}").into())
+    text.ok_or_else(|| format!("the response has no {field}").into())
 }

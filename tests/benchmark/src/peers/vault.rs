@@ -177,7 +177,7 @@ impl Driver for VaultCaller {
                 self.client.get(&path).await.map(drop)
             }
             VaultWork::Login => {
-                let login = self.login.clone().ok_or("it has no role")?;
+                let login = self.login.clone().ok_or("the application has no AppRole role")?;
                 self.client.post("auth/approle/login", login).await.map(drop)
             }
         }
@@ -189,6 +189,6 @@ fn text(answer: &[u8], pointer: &str) -> Result<String, Failure> {
     let answer: Value = serde_json::from_slice(answer)?;
     let found = answer.pointer(pointer).and_then(Value::as_str);
     Ok(found
-        .ok_or_else(|| format!("an answer without {pointer}"))?
+        .ok_or_else(|| format!("the response has no {pointer}"))?
         .to_owned())
 }
