@@ -21,7 +21,10 @@ const OPERATIONS_MAX: usize = 100;
 pub(super) async fn bulk(call: Call, fields: CrudBody) -> HandlerResult {
     let operations = fields.objects(OPERATIONS)?;
     if operations.is_empty() || operations.len() > OPERATIONS_MAX {
-        let reason = format!("has {}; a request has 1 to {OPERATIONS_MAX}", operations.len());
+        let reason = format!(
+            "has {} entries; a request must have 1 to {OPERATIONS_MAX}",
+            operations.len()
+        );
         return Err(CrudError::field(OPERATIONS, reason));
     }
     let wanted: Vec<_> = operations.iter().map(wanted).collect();
@@ -61,7 +64,7 @@ fn purpose(operation: &CrudBody) -> Result<Purpose, CrudError> {
         "undelete" => Purpose::Undelete,
         "destroy" => Purpose::DestroyVersions,
         _ => {
-            let reason = "has to be set, rotate, delete, undelete or destroy";
+            let reason = "must be set, rotate, delete, undelete or destroy";
             return Err(CrudError::field("op", reason));
         }
     })

@@ -121,7 +121,7 @@ async fn verify(edge: &Edge, token: &str, from: IpAddr) -> Result<(Principal, Cl
     } = &edge.crud;
     let Some(provider) = provider else {
         return Err(invalid(
-            &"no identity provider is configured here (crud.issuer): no token counts",
+            &"cannot verify the token: no identity provider is configured (crud.issuer)",
         ));
     };
     let jwt = Jwt::read(token).map_err(|error| invalid(&error))?;

@@ -155,7 +155,7 @@ pub(super) fn answer(refusal: &CrudError) -> Answer {
         }
         CrudError::ScopeMissing(scope) => {
             let wanted = format!("Bearer error=\"insufficient_scope\", scope=\"{scope}\"");
-            let wanted = HeaderValue::from_str(&wanted).expect("names of scopes are plain");
+            let wanted = HeaderValue::from_str(&wanted).expect("scope names are valid in a header");
             answer.with_header(WWW_AUTHENTICATE, wanted)
         }
         CrudError::Undecided
@@ -185,12 +185,13 @@ pub(super) fn told(refusal: &CrudError) -> (StatusCode, &'static str, String) {
             (status, code.as_str(), reason.clone())
         }
         CrudError::TokenMissing => {
-            let message = "a token of the identity provider is needed: Authorization: Bearer …";
+            let message =
+                "a token from the identity provider is required; send it as Authorization: Bearer …";
             (StatusCode::UNAUTHORIZED, "UNAUTHENTICATED", message.to_owned())
         }
         CrudError::TokenInvalid(reason) => (StatusCode::UNAUTHORIZED, "INVALID_TOKEN", reason.clone()),
         CrudError::ProviderUnavailable => {
-            let message = "the identity provider cannot be asked now; the node's log says more";
+            let message = "the identity provider is unavailable; see the node's log";
             (
                 StatusCode::SERVICE_UNAVAILABLE,
                 "IDP_UNAVAILABLE",
@@ -202,11 +203,11 @@ pub(super) fn told(refusal: &CrudError) -> (StatusCode, &'static str, String) {
             (StatusCode::FORBIDDEN, "INSUFFICIENT_SCOPE", message)
         }
         CrudError::Denied => {
-            let message = "the caller may not do this to this secret";
+            let message = "the caller is not authorized to perform this operation on this secret";
             (StatusCode::FORBIDDEN, "SECRET_AUTHZ_FAILED", message.to_owned())
         }
         CrudError::Undecided => {
-            let message = "the policy decision point gives no decision now; nothing was done";
+            let message = "the policy decision point is unavailable; the request was not executed";
             (
                 StatusCode::SERVICE_UNAVAILABLE,
                 "PDP_UNAVAILABLE",
@@ -230,25 +231,21 @@ pub(super) fn told(refusal: &CrudError) -> (StatusCode, &'static str, String) {
             };
             (status, INVALID, error.to_string())
         }
-        CrudError::Json(error) => bad(INVALID, format!("the body has to be a JSON object, and {error}")),
+        CrudError::Json(error) => bad(INVALID, format!("the body must be a JSON object: {error}")),
         CrudError::Field { name, reason } => bad(INVALID, format!("{name}: {reason}")),
         CrudError::NoSuchField => {
-            let message = "the secret has no such field (the URI's fragment)";
+            let message = "the secret has no field with the name in the URI's fragment";
             (StatusCode::NOT_FOUND, NOT_FOUND, message.to_owned())
         }
         CrudError::NotServed(what) => (StatusCode::NOT_IMPLEMENTED, NOT_SERVED, (*what).to_owned()),
         CrudError::ReadOnly => {
-            let message = "yaml:// is written only where the environment is dev or test";
+            let message = "yaml:// is read-only unless the environment is dev or test";
             (StatusCode::FORBIDDEN, "READ_ONLY", message.to_owned())
         }
         CrudError::Busy(reason) => (StatusCode::SERVICE_UNAVAILABLE, UNAVAILABLE, reason.clone()),
-        CrudError::NoSuchRoute => (
-            StatusCode::NOT_FOUND,
-            "NOT_FOUND",
-            "there is no such path".to_owned(),
-        ),
+        CrudError::NoSuchRoute => (StatusCode::NOT_FOUND, "NOT_FOUND", "no such route".to_owned()),
         CrudError::NoSuchMethod { allowed } => {
-            let message = format!("the path has these methods: {allowed}");
+            let message = format!("method not allowed; this route supports {allowed}");
             (StatusCode::METHOD_NOT_ALLOWED, "METHOD_NOT_ALLOWED", message)
         }
         CrudError::Operation(error) => describe_operation_error(error),
@@ -293,8 +290,8 @@ fn describe_operation_error(error: &OperationError) -> (StatusCode, &'static str
         | OperationError::Changing
         | OperationError::JudgedAnew => with(StatusCode::SERVICE_UNAVAILABLE, UNAVAILABLE),
         OperationError::Damaged(reason) => {
-            tracing::error!(target: LOG_TARGET, reason, "an operation met damage");
-            let message = "internal error; the node's log says more".to_owned();
+            tracing::error!(target: LOG_TARGET, reason, "an operation failed on corrupt data");
+            let message = "internal error; see the node's log".to_owned();
             (StatusCode::INTERNAL_SERVER_ERROR, "INTERNAL", message)
         }
     }
@@ -340,7 +337,7 @@ mod tests {
         ] {
             let answer = answer(&refusal);
             assert_eq!(answer.status().as_u16(), status, "{refusal:?}");
-            let body: serde_json::Value = serde_json::from_slice(answer.body()).expect("it is JSON");
+            let body: serde_json::Value = serde_json::from_slice(answer.body()).expect("the body is JSON");
             assert_eq!(body["error"]["code"], code);
             assert!(
                 body["error"]["message"]

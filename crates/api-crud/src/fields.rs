@@ -36,7 +36,7 @@ impl CrudBody {
 
     /// A required string field.
     pub(super) fn text(&self, name: &'static str) -> Result<Zeroizing<String>, CrudError> {
-        let wrong = |_| CrudError::field(name, "has to be a text");
+        let wrong = |_| CrudError::field(name, "must be a string");
         required(name, self.0.string(name).map_err(wrong)?)
     }
 
@@ -52,10 +52,10 @@ impl CrudBody {
 
     /// The `versions` field, which must not be empty.
     pub(super) fn versions(&self) -> Result<Vec<Version>, CrudError> {
-        let wrong = || CrudError::field(VERSIONS, "has to be a list of numbers from 1 to 4294967295");
+        let wrong = || CrudError::field(VERSIONS, "must be a list of numbers from 1 to 4294967295");
         let numbers: Vec<u32> = required(VERSIONS, self.0.parse(VERSIONS).map_err(|_| wrong())?)?;
         if numbers.is_empty() {
-            return Err(CrudError::field(VERSIONS, "names no version"));
+            return Err(CrudError::field(VERSIONS, "must not be empty"));
         }
         let versions: Option<Vec<Version>> = numbers.into_iter().map(Version::new).collect();
         versions.ok_or_else(wrong)
@@ -63,7 +63,7 @@ impl CrudBody {
 
     /// A required field that is a list of objects.
     pub(super) fn objects(&self, name: &'static str) -> Result<Vec<Self>, CrudError> {
-        let wrong = || CrudError::field(name, "has to be a list of objects");
+        let wrong = || CrudError::field(name, "must be a list of objects");
         let each: Vec<&serde_json::value::RawValue> =
             required(name, self.0.parse(name).map_err(|_| wrong())?)?;
         let objects = each
@@ -100,7 +100,7 @@ impl CrudQuery {
         let mut said = self.0.values(name);
         let first = said.next();
         if said.next().is_some() {
-            return Err(CrudError::field(name, "stands twice in the query"));
+            return Err(CrudError::field(name, "occurs more than once in the query"));
         }
         Ok(first)
     }
@@ -110,9 +110,10 @@ impl CrudQuery {
         let text = required(URI, self.text(URI)?)?;
         let mut uri = SecretUri::parse(text)?;
         if let Some(version) = self.number(VERSION)? {
-            let version = Version::new(version).ok_or_else(|| CrudError::field(VERSION, "begins with 1"))?;
+            let version =
+                Version::new(version).ok_or_else(|| CrudError::field(VERSION, "must be at least 1"))?;
             if uri.version.is_some_and(|other| other != version) {
-                return Err(CrudError::field(VERSION, "is another one than the URI's"));
+                return Err(CrudError::field(VERSION, "differs from the version in the URI"));
             }
             uri.version = Some(version);
         }
@@ -132,7 +133,7 @@ impl CrudQuery {
 
     /// An integer parameter.
     pub(super) fn number(&self, name: &'static str) -> Result<Option<u32>, CrudError> {
-        let wrong = |_| CrudError::field(name, "has to be a whole number");
+        let wrong = |_| CrudError::field(name, "must be a non-negative integer");
         self.text(name)?
             .map(|text| text.parse().map_err(wrong))
             .transpose()
@@ -143,7 +144,7 @@ impl CrudQuery {
         match self.text(name)?.map(str::to_ascii_lowercase).as_deref() {
             None | Some("" | "false" | "0") => Ok(false),
             Some("true" | "1") => Ok(true),
-            Some(_) => Err(CrudError::field(name, "has to be true or false")),
+            Some(_) => Err(CrudError::field(name, "must be true or false")),
         }
     }
 }
@@ -154,7 +155,10 @@ const VERSION: &str = "version";
 fn unversioned(name: &'static str, uri: SecretUri) -> Result<SecretUri, CrudError> {
     match uri.version {
         None => Ok(uri),
-        Some(_) => Err(CrudError::field(name, "names a version, which only reads do")),
+        Some(_) => Err(CrudError::field(
+            name,
+            "must not name a version; only reads accept one",
+        )),
     }
 }
 
@@ -163,7 +167,7 @@ fn whole(name: &'static str, uri: SecretUri) -> Result<SecretUri, CrudError> {
         None => Ok(uri),
         Some(_) => Err(CrudError::field(
             name,
-            "names a field (#…), and this is about whole secrets",
+            "must name a whole secret, without a field (#…)",
         )),
     }
 }
@@ -173,7 +177,9 @@ mod tests {
     use super::*;
 
     fn fields(body: &str) -> CrudBody {
-        Object::parse(body.as_bytes()).expect("it is an object").into()
+        Object::parse(body.as_bytes())
+            .expect("the input is an object")
+            .into()
     }
 
     fn wrong<T>(read: Result<T, CrudError>) -> Option<&'static str> {
@@ -186,7 +192,7 @@ mod tests {
     #[test]
     fn versions_must_be_a_non_empty_list() {
         let versions = |json: &str| fields(&format!(r#"{{"versions":{json}}}"#)).versions();
-        assert_eq!(versions("[1,3]").expect("they are named").len(), 2);
+        assert_eq!(versions("[1,3]").expect("the versions are valid").len(), 2);
         for none in [
             "[]",
             "null",
@@ -217,7 +223,9 @@ mod tests {
         let read = |query: &str| CrudQuery::of(query).uri_to_read();
         let uri = "uri=openbao%2Bkv2%3A%2F%2Fsecret%2Fa%23b";
         assert_eq!(
-            read(&format!("{uri}&version=3")).expect("it is right").version,
+            read(&format!("{uri}&version=3"))
+                .expect("the input is valid")
+                .version,
             Version::new(3)
         );
         // A `+` that was not encoded arrives as a space.
@@ -234,7 +242,7 @@ mod tests {
         assert!(
             CrudQuery::of("destroy=True")
                 .flag("destroy")
-                .expect("it is a flag")
+                .expect("the flag is valid")
         );
         assert!(CrudQuery::of("destroy=perhaps").flag("destroy").is_err());
     }

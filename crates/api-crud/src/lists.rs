@@ -28,7 +28,7 @@ async fn names(call: &Call, query: &CrudQuery, piece: String) -> HandlerResult {
     let most = call.edge.crud.list_limit;
     let limit = query.number("limit")?.unwrap_or(most);
     if limit == 0 || limit > most {
-        return Err(CrudError::field("limit", format!("has to be from 1 to {most}")));
+        return Err(CrudError::field("limit", format!("must be from 1 to {most}")));
     }
     let after = match query.text("after")? {
         None | Some("") => String::new(),
@@ -81,7 +81,7 @@ fn below(said: &str) -> Result<(SecretUri, String), CrudError> {
     }
     let uri = SecretUri::parse(&whole)?;
     if uri.fragment.is_some() || uri.version.is_some() {
-        let reason = "is how URIs begin: it names neither a field nor a version";
+        let reason = "must not name a field or a version";
         return Err(CrudError::field(PREFIX, reason));
     }
     let mut prefix = name_in_store(&uri);

@@ -42,7 +42,7 @@ impl Location {
         if uri.provider == Provider::Yaml {
             return Ok(Self {
                 store: StorePath {
-                    store: StoreName::new(YAML).expect("it is short and plain"),
+                    store: StoreName::new(YAML).expect("`yaml` is a valid store name"),
                     ..StorePath::setec()
                 },
                 mounts: Vec::new(),
@@ -57,8 +57,10 @@ impl Location {
             barrier.map_err(OperationError::from)?;
             led = find_store(edge, &path).await?;
         }
-        let foreign =
-            || UriCode::TenantMountMismatch.because("the URI's mount is none of this cluster's stores");
+        let foreign = || {
+            UriCode::TenantMountMismatch
+                .because("the URI's mount is not a KV version 2 mount of this cluster")
+        };
         let (store, mount) = led.ok_or_else(foreign)?;
         Ok(Self {
             store,
@@ -71,7 +73,7 @@ impl Location {
     pub(super) fn secret(&self, uri: &SecretUri) -> Result<FullName, CrudError> {
         let name = name_in_store(uri);
         if name.is_empty() {
-            let reason = "the URI names a store, and no secret in it";
+            let reason = "the URI names a mount but no secret";
             return Err(UriCode::IllegalSegment.because(reason).into());
         }
         let name = SecretName::new(name);

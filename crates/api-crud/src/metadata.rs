@@ -52,7 +52,8 @@ pub(super) async fn versions(call: Call, query: CrudQuery) -> HandlerResult {
 pub(super) async fn keys(call: Call, query: CrudQuery) -> HandlerResult {
     let uri = query.whole_uri()?;
     if uri.provider != Provider::Yaml {
-        let reason = "names of fields are a part of the value: they are told of yaml:// alone";
+        let reason = "field names are part of the value, so they are listed only for yaml://; use GET \
+             /api/secrets/value";
         return Err(CrudError::NotServed(reason));
     }
     let allowed = call.allow(Purpose::ReadMetadata, &uri).await?;

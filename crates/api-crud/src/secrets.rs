@@ -33,7 +33,7 @@ pub(super) async fn read_yaml(call: Call, query: CrudQuery) -> HandlerResult {
     let uri = query.uri_to_read()?;
     if uri.provider != Provider::Yaml {
         return Err(CrudError::NotServed(
-            "this reads yaml:// alone; GET /api/secrets/value reads every store",
+            "this route reads only yaml://; use GET /api/secrets/value for other URIs",
         ));
     }
     let (value, _) = read_value(&call, &uri).await?;
@@ -88,7 +88,7 @@ pub(super) async fn remove(call: &Call, uri: &SecretUri, destroy: bool) -> Resul
         Purpose::Delete
     };
     if destroy && uri.fragment.is_some() {
-        let reason = "is for whole secrets: of a field no version can be destroyed alone";
+        let reason = "applies only to whole secrets; remove the field (#…) from the URI";
         return Err(CrudError::field("destroy", reason));
     }
     let allowed = authorize_write(call, purpose, uri).await?;
@@ -158,7 +158,7 @@ fn whole(value: &str) -> Result<Object, CrudError> {
     if value.starts_with('[') {
         return Err(CrudError::field(
             "value",
-            "is a list: a secret is an object, a text, a number, or true or false",
+            "must be an object, a string, a number or a boolean, not a list",
         ));
     }
     Ok(Object::parse(b"{}")?.with("value", value))

@@ -73,7 +73,7 @@ impl SecretUri {
         let illegal = |reason: &str| UriCode::IllegalSegment.because(reason);
         let (scheme, rest) = text
             .split_once("://")
-            .ok_or_else(|| illegal("a URI begins with a scheme, as openbao+kv2://"))?;
+            .ok_or_else(|| illegal("the URI must start with a scheme, such as openbao+kv2://"))?;
         let provider = Provider::named(scheme)?;
         let (named, query) = rest
             .split_once('?')
@@ -82,7 +82,7 @@ impl SecretUri {
             .split_once('#')
             .map_or((named, None), |(path, key)| (path, Some(key)));
         if fragment.is_some_and(|fragment| fragment.contains('#')) {
-            return Err(illegal("a URI has one fragment at most"));
+            return Err(illegal("the URI must not have more than one fragment"));
         }
         let parameters = parameters(query.unwrap_or_default())?;
         let (mount, path) = parts(path)?;
@@ -170,11 +170,11 @@ impl Provider {
         let (name, engine) = scheme.split_once('+').unwrap_or((&scheme, ""));
         let known = PROVIDERS.iter().find(|(known, _)| *known == name);
         let Some((name, engines)) = known else {
-            let reason = "the URI's scheme names no provider that is known: use openbao+kv2://";
+            let reason = "the URI's scheme names an unknown provider; use openbao+kv2://";
             return Err(UriCode::UnsupportedEngine.because(reason));
         };
         if !engine.is_empty() && !engines.contains(&engine) {
-            let reason = format!("{name} has no such engine: use openbao+kv2://");
+            let reason = format!("{name} has no such engine; use openbao+kv2://");
             return Err(UriCode::UnsupportedEngine.because(reason));
         }
         Ok(match *name {
@@ -183,7 +183,9 @@ impl Provider {
                 has_engine: !engine.is_empty(),
             }),
             "yaml" => Ok(Self::Yaml),
-            name => Err(UriCode::NotServed.because(format!("this cluster keeps nothing for {name}://"))),
+            name => Err(UriCode::NotServed.because(format!(
+                "the provider {name}:// is not supported; use openbao+kv2://"
+            ))),
         })
     }
 }
@@ -229,12 +231,12 @@ fn parameters(query: &str) -> Result<Vec<(&str, &str)>, UriError> {
     for pair in query.split('&').filter(|pair| !pair.is_empty()) {
         let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
         if said.iter().any(|(known, _)| *known == name) {
-            return Err(UriCode::AmbiguousQuery.because("a parameter stands twice in the URI"));
+            return Err(UriCode::AmbiguousQuery.because("the URI has a repeated parameter"));
         }
         said.push((name, value));
     }
     if said.iter().any(|(name, _)| *name == "mount") {
-        let reason = "the mount is the first part of the URI's path, not a parameter";
+        let reason = "the mount must be the first segment of the URI's path, not a parameter";
         return Err(UriCode::DoubleMountSource.because(reason));
     }
     Ok(said)
@@ -246,11 +248,11 @@ fn version_in(parameters: &[(&str, &str)]) -> Result<Option<Version>, UriError> 
     let value = match parameters {
         [] => return Ok(None),
         [("version", value)] => value,
-        _ => return Err(ambiguous("a URI has no other parameter than version")),
+        _ => return Err(ambiguous("`version` is the only parameter that a URI may have")),
     };
     if value.contains('#') {
         return Err(ambiguous(
-            "a URI's fragment stands before its version: path#key?version=1",
+            "the URI's fragment must come before its version: path#key?version=1",
         ));
     }
     let is_number = value.bytes().all(|byte| byte.is_ascii_digit());
@@ -259,30 +261,33 @@ fn version_in(parameters: &[(&str, &str)]) -> Result<Option<Version>, UriError> 
         .flatten();
     version
         .map(Some)
-        .ok_or_else(|| ambiguous("a version is a number from 1 to 4294967295"))
+        .ok_or_else(|| ambiguous("the version must be a number from 1 to 4294967295"))
 }
 
 /// Splits a path into the mount and the path within it.
 fn parts(path: &str) -> Result<(String, String), UriError> {
     let illegal = |reason: &str| UriCode::IllegalSegment.because(reason);
     if path.contains("..") || path.to_ascii_lowercase().contains("%2f") {
-        return Err(illegal("a URI's path has neither .. nor %2f"));
+        return Err(illegal("the URI's path must not contain .. or %2f"));
     }
     let path = path.strip_suffix('/').unwrap_or(path);
     if path.is_empty() {
-        return Err(illegal("a URI names a mount, as openbao+kv2://secret/app/api"));
+        return Err(illegal(
+            "the URI must name a mount, as in openbao+kv2://secret/app/api",
+        ));
     }
     if path.split('/').any(str::is_empty) {
-        return Err(illegal("a part of the URI's path is empty"));
+        return Err(illegal("the URI's path has an empty segment"));
     }
     for part in path.split('/') {
         if part.contains('*') {
-            return Err(UriCode::InvalidWildcard.because("a URI names one secret: it has no *"));
+            return Err(UriCode::InvalidWildcard
+                .because("the URI must name one secret; the wildcard * is not allowed"));
         }
         let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b'-');
         if !part.bytes().all(is_allowed) {
             return Err(illegal(
-                "parts of a URI's path have letters, digits, and . _ - alone",
+                "the segments of the URI's path may contain only letters, digits and . _ -",
             ));
         }
     }
@@ -302,7 +307,7 @@ mod tests {
     #[test]
     fn a_uri_is_parsed_and_formatted() {
         let uri =
-            SecretUri::parse("OpenBao KV2://secret/app/api/#token?version=3").expect("it keeps the rules");
+            SecretUri::parse("OpenBao KV2://secret/app/api/#token?version=3").expect("the URI is valid");
         assert_eq!((uri.mount.as_str(), uri.path.as_str()), ("secret", "app/api"));
         assert_eq!(
             (uri.fragment.as_deref(), uri.version),
@@ -317,7 +322,7 @@ mod tests {
             "openbao://secret",
         ] {
             assert_eq!(
-                SecretUri::parse(same).expect("it keeps the rules").to_string(),
+                SecretUri::parse(same).expect("the URI is valid").to_string(),
                 same
             );
         }
@@ -330,7 +335,7 @@ mod tests {
             "hashicorp://secret/app/api/#token",
             "OPENBAO://secret/app/api?version=3",
         ] {
-            let uri = SecretUri::parse(same).expect("it keeps the rules");
+            let uri = SecretUri::parse(same).expect("the URI is valid");
             assert_eq!(uri.resource(), "openbao+kv2://secret/app/api");
         }
     }

@@ -84,11 +84,11 @@ pub(super) fn query(request: &AuditListRequest) -> Result<AuditQuery, NativeErro
     let action = request
         .action
         .as_deref()
-        .map(|word| action_named(word).ok_or_else(|| invalid("action", "is not one that is recorded")));
+        .map(|word| action_named(word).ok_or_else(|| invalid("action", "is not a known value")));
     let outcome = request
         .outcome
         .as_deref()
-        .map(|word| outcome_named(word).ok_or_else(|| invalid("outcome", "is not one that is recorded")));
+        .map(|word| outcome_named(word).ok_or_else(|| invalid("outcome", "is not a known value")));
     Ok(AuditQuery {
         since_ms: request.since_ms,
         until_ms: request.until_ms,
@@ -115,7 +115,7 @@ pub(super) fn access(
     effect: Option<&str>,
 ) -> Result<AccessFilter, NativeError> {
     let named =
-        |word| Effect::named(word).ok_or_else(|| invalid("effect", "is permit, deny or indeterminate"));
+        |word| Effect::named(word).ok_or_else(|| invalid("effect", "must be permit, deny or indeterminate"));
     Ok(AccessFilter {
         subject: subject.clone(),
         purpose: purpose.clone(),
@@ -126,7 +126,7 @@ pub(super) fn access(
 /// Parses the name of a secret in an explicitly named store.
 fn secret_in(store: &str, name: Option<&str>) -> Result<FullName, NativeError> {
     let store = StorePath::of_told(store).map_err(|error| invalid("store", &error.to_string()))?;
-    let name = name.ok_or_else(|| invalid("store", "goes with `secret`"))?;
+    let name = name.ok_or_else(|| invalid("store", "requires `secret`"))?;
     let name = SecretName::new(name).map_err(|error| invalid("secret", &error.to_string()))?;
     Ok(store.secret(name))
 }
@@ -137,7 +137,9 @@ pub(super) fn secret_named(name: Option<&str>) -> Result<Option<FullName>, Nativ
 }
 
 pub(super) fn cursor(text: Option<&str>) -> Result<Option<AuditKey>, NativeError> {
-    let key = text.map(|text| read(text).ok_or_else(|| invalid("cursor", "is not the `next` of a page")));
+    let key = text.map(|text| {
+        read(text).ok_or_else(|| invalid("cursor", "must be the `next` value of a previous page"))
+    });
     key.transpose()
 }
 

@@ -89,7 +89,7 @@ pub(super) fn patience(timeout_ms: Option<u64>, default: Duration) -> Duration {
 
 fn action(arrival: &Arrival) -> Action {
     let action = arrival.asked().action;
-    action.expect("only how the node stands is told to whoever asks")
+    action.expect("every route except health has an audit action")
 }
 
 /// Parses a JSON message. An empty body counts as an empty object.

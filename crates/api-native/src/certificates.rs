@@ -85,12 +85,12 @@ impl RevocationTarget {
                 let chain = pem::parse_certificates(text)
                     .map_err(|fault| invalid(&format!("certificate: {fault}")))?;
                 let leaf = chain[0].clone();
-                let (_, parsed) = X509Certificate::from_der(&leaf)
-                    .map_err(|_| invalid("certificate: it cannot be parsed"))?;
+                let (_, parsed) =
+                    X509Certificate::from_der(&leaf).map_err(|_| invalid("certificate: cannot be parsed"))?;
                 if parsed.is_ca() {
                     return Err(invalid(
-                        "certificate: it is a CA's; take it out of tls.client_authority or tls.node_authority instead, \
-                         and send SIGHUP",
+                        "certificate: a CA certificate cannot be revoked; remove it from \
+                         tls.client_authority or tls.node_authority and send SIGHUP",
                     ));
                 }
                 let node = certified_name(&leaf).map(|name| name.to_string());
@@ -108,7 +108,7 @@ impl RevocationTarget {
                 name: None,
                 chain: Vec::new(),
             }),
-            _ => Err(invalid("either a certificate or a fingerprint")),
+            _ => Err(invalid("give exactly one of `certificate` and `fingerprint`")),
         }
     }
 }

@@ -25,7 +25,7 @@ pub(super) fn allow_cross_origin(methods: MethodRouter<Arc<Edge>>) -> MethodRout
 
 async fn refused(request: Request, next: Next) -> Result<Response, NativeError> {
     if request.headers().contains_key(ORIGIN) {
-        let message = "pages may read streams, and nothing else";
+        let message = "cross-origin requests may only read streams";
         return Err(NativeError::new(ErrorCode::Denied, message));
     }
     Ok(next.run(request).await)

@@ -20,7 +20,7 @@ pub(super) async fn list(call: Call) -> Result<Json<DeviceList>, NativeError> {
     let request: ListDevices = call.message()?;
     let limit = request.limit.unwrap_or(PAGE_SIZE_MAX);
     if !(1..=PAGE_SIZE_MAX).contains(&limit) {
-        let message = format!("limit: 1 to {PAGE_SIZE_MAX} machines");
+        let message = format!("limit: must be 1 to {PAGE_SIZE_MAX}");
         return Err(NativeError::new(ErrorCode::InvalidRequest, message));
     }
     let (devices, deadline) = (&call.edge.devices, call.edge.deadline());

@@ -50,7 +50,8 @@ impl NativeError {
     }
 
     pub(super) fn answer(self) -> Answer {
-        let status = StatusCode::from_u16(self.code.http_status()).expect("each code has a status");
+        let status =
+            StatusCode::from_u16(self.code.http_status()).expect("every error code has a valid HTTP status");
         let detail = ErrorDetail {
             code: self.code,
             message: self.message,
@@ -102,7 +103,7 @@ impl From<OperationError> for NativeError {
             | OperationError::NotRestorable
             | OperationError::PreconditionFailed(_) => ErrorCode::Conflict,
             OperationError::NeedsUpgrade => {
-                let message = format!("{error}; `conclave status` names the nodes that it waits for");
+                let message = format!("{error}; `conclave status` shows which nodes must be upgraded");
                 return Self::new(ErrorCode::Unavailable, message);
             }
             OperationError::Sealed { .. } => ErrorCode::Sealed,
@@ -122,8 +123,8 @@ impl From<OperationError> for NativeError {
                 };
             }
             OperationError::Damaged(reason) => {
-                tracing::error!(target: LOG_TARGET, reason, "an operation met damage");
-                return Self::new(ErrorCode::Internal, "internal error; the node's log says more");
+                tracing::error!(target: LOG_TARGET, reason, "an operation failed on corrupt data");
+                return Self::new(ErrorCode::Internal, "internal error; see the node's log");
             }
         };
         Self::new(code, error.to_string()).retried_after(retry::after_outage(&error))

@@ -38,7 +38,7 @@ pub fn answer_at_root(edge: &Edge, method: &Method) -> Option<Answer> {
 }
 
 fn status_of(state: HealthState) -> StatusCode {
-    StatusCode::from_u16(state.http_status()).expect("each state has a status")
+    StatusCode::from_u16(state.http_status()).expect("every health state has a valid HTTP status")
 }
 
 fn plain(status: StatusCode) -> StatusCode {

@@ -32,7 +32,7 @@ pub(super) async fn secret(call: Call) -> Result<Json<SecretImported>, NativeErr
         .iter()
         .find(|(key, _)| edge.crud.decides_by(key))
     {
-        let reason = format!("{key:?} decides here who may do what: only the CRUD secrets API sets it");
+        let reason = format!("{key:?} is used for authorization, so only the CRUD secrets API may set it");
         return Err(invalid("custom", &reason));
     }
     let name = SecretName::new(request.secret.as_str());
@@ -85,7 +85,7 @@ async fn lead(edge: &Arc<Edge>, caller: &Caller, mount: &str) -> Result<(StorePa
     }
     let led = found.and_then(|found| Some((found.kv_mount()?.store(), found)));
     let Some((store, found)) = led else {
-        let message = format!("no key/value store is mounted at {path:?}");
+        let message = format!("no KV secrets engine is mounted at {path:?}");
         return Err(NativeError::new(ErrorCode::NotFound, message));
     };
     let rights = caller.rights();
@@ -110,16 +110,16 @@ fn number(version: u32) -> Result<Version, NativeError> {
 fn versions(said: &[ImportVersion<&RawValue>], source: &str) -> Result<ImportedVersions, NativeError> {
     if let [only @ ImportVersion { version: None, .. }] = said {
         if only.value.is_none() {
-            return Err(invalid("value", "has to be there where a version has no number"));
+            return Err(invalid("value", "is required for a version without a number"));
         }
         return Ok(ImportedVersions::Only(version(only, source)?));
     }
     let mut versions = BTreeMap::new();
     for one in said {
-        let missing = || invalid("version", "is missing: only a single version has no number");
+        let missing = || invalid("version", "is required if there is more than one version");
         let number = number(one.version.ok_or_else(missing)?)?;
         if versions.insert(number, version(one, source)?).is_some() {
-            return Err(invalid("version", "is there twice"));
+            return Err(invalid("version", "occurs more than once"));
         }
     }
     Ok(ImportedVersions::Numbered(versions))
@@ -135,7 +135,7 @@ fn version(said: &ImportVersion<&RawValue>, source: &str) -> Result<ImportedVers
         StateThere::Destroyed => ImportedState::Destroyed,
     };
     if value.is_some() && !state.has_value() {
-        return Err(invalid("value", "is only of versions that can be read"));
+        return Err(invalid("value", "is allowed only for a readable version"));
     }
     let value = match value {
         Some(None) => return Err(invalid("value", "must be a string in standard base64")),

@@ -71,7 +71,8 @@ impl FromRequest<Arc<Edge>> for DeviceCall {
         let arrival = Arrival::of(&parts.extensions);
         let admitted = admission::admit(edge, &parts, Dialect::Conclave, Action::Login).await;
         if matches!(admitted, Err(NotAdmitted::UnknownDevice)) && is_unapproved(edge, arrival).await? {
-            let message = "this machine waits for approval: conclave devices approve";
+            let message =
+                "this device is waiting for approval; an operator must run `conclave devices approve`";
             return Err(NativeError::new(ErrorCode::Conflict, message));
         }
         let caller = admitted?;
@@ -127,16 +128,16 @@ pub(super) async fn join(call: AnonymousCall) -> Result<Answer, NativeError> {
             ))
         }
         Err(NotJoined::Used) => {
-            let message = "the key was already used, by another machine or with another key pair";
+            let message = "the key was already used, by another device or with another key pair";
             Err(NativeError::new(ErrorCode::Conflict, message))
         }
         Err(NotJoined::Operation(OperationError::AlreadyExists)) => {
-            let message = "another machine has this name: give this one another; the key was not used";
+            let message = "another device has this name; choose a different one (the key was not used)";
             Err(NativeError::new(ErrorCode::Conflict, message))
         }
         Err(NotJoined::Operation(OperationError::Denied)) => {
-            let message = "the approval of the machine of this name was withdrawn: approve it again, or delete it; the key \
-                           was not used";
+            let message = "the approval of the device with this name was withdrawn; approve or delete that device \
+                 (the key was not used)";
             Err(NativeError::new(ErrorCode::Conflict, message))
         }
         // Temporary: a client that retries joins once there is capacity.
@@ -193,7 +194,7 @@ fn why_unusable(key: &str) -> String {
     } else if key.starts_with("tskey-api-") {
         "an API key"
     } else {
-        return "no machine can join with this key: it is unknown, misspelt, or lives no longer".to_owned();
+        return "no device can join with this key: it is unknown, expired or deleted".to_owned();
     };
     format!(
         "this is {kind}, and joining requires an auth key: create one with `conclave keys create` or \
@@ -204,7 +205,7 @@ fn why_unusable(key: &str) -> String {
 fn not_a_device() -> NativeError {
     NativeError::new(
         ErrorCode::Denied,
-        "access denied: only a machine that joined can ask this",
+        "access denied: only an enrolled device can call this route",
     )
 }
 

@@ -34,7 +34,7 @@ pub(super) async fn create_scaleway(call: Call) -> Result<Json<ScalewayKey>, Nat
     let folder = Folder::new(request.path.as_deref().unwrap_or_default());
     let project = request.project_id.as_deref().map(str::parse).transpose();
     if request.ttl_ms == Some(0) {
-        return Err(invalid("ttl_ms: a key lives for some time".to_owned()));
+        return Err(invalid("ttl_ms: must be greater than 0".to_owned()));
     }
     let new = NewScalewayKey {
         project: project.map_err(|error| invalid(format!("project_id: {error}")))?,
@@ -69,7 +69,7 @@ pub(super) async fn create_api(call: Call) -> Result<Json<MadeKey>, NativeError>
     if request.scopes.is_empty() {
         return Err(NativeError::new(
             ErrorCode::InvalidRequest,
-            "scopes: a key needs one at least",
+            "scopes: a key needs at least one scope",
         ));
     }
     let allows = Allowed::Tailnet(TailnetRights {

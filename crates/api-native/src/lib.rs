@@ -154,7 +154,7 @@ fn only(allowed: &'static str, methods: Methods) -> Methods {
 }
 
 fn not_allowed(allowed: &'static str, uri: &Uri, method: &Method) -> Answer {
-    let message = format!("{} is not for {method}", uri.path());
+    let message = format!("{} does not support {method}", uri.path());
     errors::NativeError::new(conclave_proto::messages::ErrorCode::MethodNotAllowed, message)
         .answer()
         .with_header(ALLOW, HeaderValue::from_static(allowed))

@@ -66,7 +66,7 @@ pub(super) async fn note(call: Call) -> Result<Answer, NativeError> {
 pub(super) async fn tile(uri: Uri, call: Call) -> Result<Answer, NativeError> {
     let path = uri.path();
     let none = || {
-        let message = format!("{path}: no such tile; its records may have been pruned");
+        let message = format!("{path}: no such tile; its audit entries may have been pruned");
         NativeError::new(ErrorCode::NotFound, message)
     };
     let (_, below) = path.split_once("/audit/").ok_or_else(none)?;

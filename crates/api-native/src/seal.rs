@@ -40,7 +40,8 @@ pub(super) async fn rekey(call: Call) -> SealResult {
     let Rekey { key_file } = call.message()?;
     let key_file = PathBuf::from(key_file);
     if !key_file.is_absolute() {
-        let message = "invalid request: key_file: must be an absolute path on the node that is asked";
+        let message =
+            "invalid request: key_file: must be an absolute path on the node that receives the request";
         return Err(NativeError::new(ErrorCode::InvalidRequest, message));
     }
     let standing = call.edge.operator.rekey(&call.caller, key_file).await?;

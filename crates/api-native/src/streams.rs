@@ -74,11 +74,11 @@ fn filter(streamed: Streamed, request: &StreamRequest) -> Result<Filter, NativeE
             ("format", &request.format),
         ] {
             if given.is_some() {
-                return Err(invalid(parameter, "is only for the stream of the audit"));
+                return Err(invalid(parameter, "applies only to the audit stream"));
             }
         }
     }
-    let unknown = |parameter| move || invalid(parameter, "is not one that is recorded");
+    let unknown = |parameter| move || invalid(parameter, "is not a known value");
     let action = request.action.as_deref();
     let action = action.map(|word| action_named(word).ok_or_else(unknown("action")));
     let outcome = request.outcome.as_deref();
@@ -90,7 +90,7 @@ fn filter(streamed: Streamed, request: &StreamRequest) -> Result<Filter, NativeE
     let is_for_vault = match request.format.as_deref() {
         None => false,
         Some("vault") => true,
-        Some(_) => return Err(invalid("format", "is vault, or not said")),
+        Some(_) => return Err(invalid("format", "must be vault or omitted")),
     };
     let api = request.api.as_deref();
     let api = api.map(|word| Dialect::named(word).ok_or_else(unknown("api")));
@@ -115,7 +115,7 @@ fn beginning(request: &StreamRequest, headers: &HeaderMap) -> Result<Beginning, 
         return Ok(Beginning::After(number));
     }
     Ok(match (request.after, request.since_ms) {
-        (Some(_), Some(_)) => return Err(invalid("since_ms", "does not go with after")),
+        (Some(_), Some(_)) => return Err(invalid("since_ms", "cannot be combined with after")),
         (Some(number), None) => Beginning::After(number),
         (None, Some(since_ms)) => Beginning::Since(since_ms),
         (None, None) => Beginning::Now,

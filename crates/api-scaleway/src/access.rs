@@ -45,9 +45,12 @@ pub(super) async fn access_by_path(
 ) -> HandlerResult {
     const PROJECT: &str = "project_id";
     let project = query.text(PROJECT).map(str::parse).transpose();
-    let project = project.map_err(|_| Reason::Format.of(PROJECT, "it has to be a UUID"))?;
+    let project = project.map_err(|_| Reason::Format.of(PROJECT, "must be a UUID"))?;
     let name = query.text("secret_name").ok_or_else(|| {
-        Reason::Required.of("secret_name", "it names the secret, and `secret_path` its folder")
+        Reason::Required.of(
+            "secret_name",
+            "give the secret's name, and its directory in `secret_path`",
+        )
     })?;
     let path = query.text("secret_path").unwrap_or("/");
     let name = call
@@ -91,15 +94,16 @@ fn refusal(unavailable: Option<Unavailable>) -> ScalewayError {
         None | Some(Unavailable::Destroyed) => return OperationError::VersionNotFound.into(),
         Some(Unavailable::Disabled) => (
             "version_not_enabled",
-            "the version is disabled: enable it, or ask for `latest_enabled`",
+            "the version is disabled: enable it, or request `latest_enabled`",
         ),
         Some(Unavailable::UsedUp) => (
             "version_already_accessed",
-            "the version could be accessed once, and was: create another, or enable this one again",
+            "the version could be accessed only once and has been: create a new one, or enable this one \
+             again",
         ),
         Some(Unavailable::Deleted { .. }) => (
             "version_scheduled_for_deletion",
-            "the version is scheduled for deletion: restore it, or ask for `latest_enabled`",
+            "the version is scheduled for deletion: restore it, or request `latest_enabled`",
         ),
     };
     ScalewayError::Precondition {

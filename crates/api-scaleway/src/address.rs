@@ -40,7 +40,8 @@ impl FromRequestParts<Arc<Edge>> for SecretParam {
 
     async fn from_request_parts(parts: &mut Parts, _: &Arc<Edge>) -> Result<Self, ScalewayError> {
         let secret: Result<Uuid, _> = decoded(parts, "secrets").parse();
-        let help = "it has to be the UUID that is the secret's `id`; a list with `name` finds it by its name";
+        let help =
+            "must be the UUID in the secret's `id`; to find it, list the secrets with the `name` filter";
         let secret = secret.map_err(|_| Reason::Format.of("secret_id", help))?;
         Ok(Self(SecretId(secret.bytes())))
     }

@@ -31,7 +31,7 @@ impl ScalewayBody {
             _ => match Object::parse(body) {
                 Ok(object) => Ok(Self(object.into())),
                 Err(ObjectError::Malformed { at }) if is_wrapped_at(body, at) => {
-                    let help = "a text has a line break in it: `base64 -w 0` writes long values without";
+                    let help = "a string contains a line break; encode long values with `base64 -w 0`";
                     Err(Reason::Format.of(BODY, help).into())
                 }
                 Err(error) => Err(error.into()),
@@ -46,14 +46,12 @@ impl ScalewayBody {
 
     /// A string field.
     pub(super) fn text(&self, name: &'static str) -> Result<Option<Zeroizing<String>>, ArgumentError> {
-        self.0
-            .string(name)
-            .map_err(|_| expected(name, "a text, in quotes"))
+        self.0.string(name).map_err(|_| expected(name, "a string"))
     }
 
     /// A field that is a list of strings.
     pub(super) fn texts(&self, name: &'static str) -> Result<Option<Vec<String>>, ArgumentError> {
-        let wrong = |_| expected(name, "a list of texts: [\"a\", \"b\"]");
+        let wrong = |_| expected(name, "a list of strings: [\"a\", \"b\"]");
         self.0.parse(name).map_err(wrong)
     }
 
@@ -64,7 +62,7 @@ impl ScalewayBody {
 
     /// An integer field.
     pub(super) fn number(&self, name: &'static str) -> Result<Option<u32>, ArgumentError> {
-        let wrong = |_| expected(name, "a whole number from 0 to 4294967295");
+        let wrong = |_| expected(name, "an integer from 0 to 4294967295");
         self.0.parse(name).map_err(wrong)
     }
 
@@ -83,7 +81,7 @@ impl ScalewayBody {
 }
 
 fn expected(name: &'static str, form: &str) -> ArgumentError {
-    Reason::Format.of(name, format!("it has to be {form}"))
+    Reason::Format.of(name, format!("must be {form}"))
 }
 
 /// Whether the string at this offset contains a line break, as the wrapped output of `base64` does.
@@ -160,7 +158,7 @@ mod tests {
                 "number" => said.number("number").err(),
                 _ => said.object("object").err(),
             };
-            let refused = refused.unwrap_or_else(|| panic!("{field} {wrong} was taken"));
+            let refused = refused.unwrap_or_else(|| panic!("{field} {wrong} was accepted"));
             assert_eq!(
                 (refused.argument, refused.reason),
                 (field, Reason::Format),
@@ -182,14 +180,14 @@ mod tests {
         ] {
             let refused = ScalewayBody::read(body.as_bytes()).err();
             let Some(ScalewayError::Argument(refused)) = refused else {
-                panic!("{body} was taken");
+                panic!("{body} was accepted");
             };
             assert_eq!((refused.argument, refused.reason), ("body", Reason::Format));
             assert!(!refused.help.contains("hidden"), "{}", refused.help);
         }
         assert!(ScalewayBody::read(b"{\"name\":\"\xff\"}").is_err());
         let Err(ScalewayError::Argument(wrapped)) = ScalewayBody::read(b"{\"data\":\"aGlk\nZGVu\n\"}") else {
-            panic!("a line break was taken");
+            panic!("a line break was accepted");
         };
         assert!(wrapped.help.contains("base64 -w 0"), "{}", wrapped.help);
     }

@@ -118,7 +118,7 @@ impl Call {
                 .namespace_of(project)
                 .ok_or(AuthenticationError::Unknown)?,
             permission: Permission::Full,
-            folder: Folder::new("/").expect("the folder of all secrets"),
+            folder: Folder::new("/").expect("`/` is a valid directory"),
             only_mounts: None,
         };
         let deadline = edge.deadline();
@@ -239,7 +239,7 @@ fn creates_a_secret(parts: &Parts) -> bool {
 
 fn named(key: &Lease<ApiKey>) -> Principal {
     let principal = Principal::new(PrincipalKind::Key, key.handle.clone());
-    principal.expect("ids of keys are short and plain")
+    principal.expect("a key ID is a valid principal name")
 }
 
 /// Makes a request's commands conditional on its API key still being valid.

@@ -103,7 +103,7 @@ impl EphemeralProperties {
             None => None,
             Some(text) => {
                 let read = object::text_of(text).and_then(|text| TimeText::read(&text));
-                let help = "it has to be a time as in RFC 3339, like `2030-01-31T12:00:00Z`";
+                let help = "must be an RFC 3339 time, such as `2030-01-31T12:00:00Z`";
                 Some(read.ok_or_else(|| Reason::Format.of(EXPIRES_AT, help))?)
             }
         };
@@ -182,9 +182,9 @@ impl Expiry {
         let once_accessed = match field(object, "expires_once_accessed") {
             None | Some("false") => false,
             Some("true") => true,
-            Some(_) => return Err(Reason::Format.of(names.once_accessed, "it has to be true or false")),
+            Some(_) => return Err(Reason::Format.of(names.once_accessed, "must be true or false")),
         };
-        const ACTIONS: &str = "it has to be `disable` or `delete`";
+        const ACTIONS: &str = "must be `disable` or `delete`";
         let action = match field(object, "action") {
             None => None,
             Some(text) => {
@@ -205,7 +205,7 @@ impl Expiry {
             })),
             (true, None) => Err(Reason::Required.of(names.action, ACTIONS)),
             (false, Some(_)) => {
-                let help = "it has to say when versions end: after a time, once accessed, or both";
+                let help = "must specify when versions expire: after a time, once accessed, or both";
                 Err(Reason::Required.of(names.whole, help))
             }
         }
@@ -220,7 +220,7 @@ fn field<'a>(object: &'a Object, name: &str) -> Option<&'a str> {
 /// Parses a Scaleway duration (seconds with up to nine decimals) into milliseconds.
 fn time_to_live(json: &str) -> Result<u64, ArgumentError> {
     const ARGUMENT: &str = "ephemeral_policy.time_to_live";
-    let format = || Reason::Format.of(ARGUMENT, "it has to be a text with seconds, like `3600s`");
+    let format = || Reason::Format.of(ARGUMENT, "must be a string of seconds, such as `3600s`");
     let text = object::text_of(json).ok_or_else(format)?;
     let number = text.strip_suffix('s').ok_or_else(format)?;
     let (negative, number) = match number.strip_prefix('-') {
@@ -234,19 +234,24 @@ fn time_to_live(json: &str) -> Result<u64, ArgumentError> {
     }
     let (ms, finer) = decimals.split_at(decimals.len().min(3));
     if finer.contains(|digit| digit != '0') {
-        let help = "it has to be a whole number of milliseconds";
+        let help = "must be a whole number of milliseconds";
         return Err(Reason::Constraint.of(ARGUMENT, help));
     }
-    let ms: u64 = format!("{ms:0<3}").parse().expect("it has three digits");
+    let ms: u64 = format!("{ms:0<3}")
+        .parse()
+        .expect("three digits parse as a number");
     let seconds: Option<u64> = seconds.parse().ok();
     let all_ms = seconds.and_then(|seconds| seconds.checked_mul(1_000)?.checked_add(ms));
     match all_ms {
         Some(all_ms) if !negative && (1_000..=TIME_TO_LIVE_MS_MAX).contains(&all_ms) => Ok(all_ms),
-        _ => Err(Reason::Constraint.of(ARGUMENT, "it has to be from one second to a year")),
+        _ => Err(Reason::Constraint.of(ARGUMENT, "must be between one second and one year")),
     }
 }
 
-#[expect(clippy::ref_option, reason = "serde hands over a field so")]
+#[expect(
+    clippy::ref_option,
+    reason = "serde's serialize_with passes the field by reference"
+)]
 fn written_seconds<S: serde::Serializer>(ms: &Option<u64>, serializer: S) -> Result<S::Ok, S::Error> {
     let text = ms.map(|ms| match ms % 1_000 {
         0 => format!("{}s", ms / 1_000),
@@ -260,11 +265,11 @@ mod tests {
     use super::*;
 
     fn read(json: &str) -> Result<Option<EphemeralPolicy>, ArgumentError> {
-        EphemeralPolicy::read(&Object::parse(json.as_bytes()).expect("it is an object"))
+        EphemeralPolicy::read(&Object::parse(json.as_bytes()).expect("the input is an object"))
     }
 
     fn properties(json: &str) -> Result<Option<EphemeralProperties>, ArgumentError> {
-        EphemeralProperties::read(&Object::parse(json.as_bytes()).expect("it is an object"))
+        EphemeralProperties::read(&Object::parse(json.as_bytes()).expect("the input is an object"))
     }
 
     fn with_ttl(ttl: &str) -> Result<Option<EphemeralPolicy>, ArgumentError> {
@@ -374,7 +379,7 @@ mod tests {
     #[test]
     fn a_version_expires_at_the_given_time() {
         let sent = r#"{"expires_at":"2030-01-31T13:00:00.25+01:00","expires_once_accessed":false,"action":"delete"}"#;
-        let read = properties(sent).expect("it is right");
+        let read = properties(sent).expect("the input is valid");
         assert_eq!(serde_json::to_string(&read).unwrap(), sent);
         assert_eq!(properties("{}"), Ok(None));
         let refused = properties(r#"{"expires_at":"tomorrow","action":"delete"}"#).expect_err("no time");

@@ -189,7 +189,7 @@ fn check_project(place: &Location, query: &ScalewayQuery) -> Result<(), Scaleway
     if names_project(place, query)? {
         return Ok(());
     }
-    let help = "name the project (project_id) or the organization (organization_id)";
+    let help = "specify the project (project_id) or the organization (organization_id)";
     Err(Reason::Required.of(PROJECT, help).into())
 }
 
@@ -225,7 +225,7 @@ fn selection(query: &ScalewayQuery) -> Result<Selection, ArgumentError> {
         Some("updated_at_asc") => (OrderBy::Updated, false),
         Some("updated_at_desc") => (OrderBy::Updated, true),
         Some(_) => {
-            let help = "it is name, created_at or updated_at, each with _asc or _desc";
+            let help = "must be name, created_at or updated_at, followed by _asc or _desc";
             return Err(Reason::Unknown.of("order_by", help));
         }
     };
@@ -249,7 +249,7 @@ fn kind(query: &ScalewayQuery) -> Result<Option<Kind>, ArgumentError> {
     };
     let unknown = || {
         let known = SecretType::ALL.map(SecretType::as_str).join(", ");
-        Reason::Unknown.of("type", format!("it is one of: {known}"))
+        Reason::Unknown.of("type", format!("must be one of {known}"))
     };
     Ok(Some(match SecretType::parse(wanted).ok_or_else(unknown)? {
         // Kinds that other APIs set count as opaque too.
@@ -284,18 +284,18 @@ mod tests {
 
     #[test]
     fn the_sdks_default_parameters_filter_nothing() {
-        let all = asked("type=unknown_type&order_by=name_asc&tags=&page_size=0").expect("it is right");
+        let all = asked("type=unknown_type&order_by=name_asc&tags=&page_size=0").expect("the input is valid");
         assert!(all.kind.is_none() && all.tags.is_empty() && !all.part.is_descending);
         assert_eq!((all.part.order, all.part.skip), (OrderBy::Name, 0));
     }
 
     #[test]
     fn opaque_matches_every_unknown_kind() {
-        let Some(Kind::IsNoneOf(others)) = asked("type=opaque").expect("it is a type").kind else {
+        let Some(Kind::IsNoneOf(others)) = asked("type=opaque").expect("the type is valid").kind else {
             panic!("kinds of other APIs are opaque too");
         };
         assert_eq!(others.len(), SecretType::ALL.len() - 1);
-        let of_kind = asked("type=ssh_key").expect("it is a type").kind;
+        let of_kind = asked("type=ssh_key").expect("the type is valid").kind;
         assert!(matches!(of_kind, Some(Kind::Is(kind)) if kind == "ssh_key"));
     }
 

@@ -15,14 +15,14 @@ pub(super) const DATA_CRC32: &str = "data_crc32";
 /// Decodes the raw JSON of `data`.
 pub(super) fn read(json: &str) -> Result<Plaintext, ArgumentError> {
     let data = base64_value::read(json).ok_or_else(|| {
-        let help = "it has to be a text in standard base64, with its padding";
+        let help = "must be a string in standard base64, with padding";
         Reason::Format.of(DATA, help)
     })?;
     match data.len() {
-        0 => Err(Reason::Required.of(DATA, "a version has at least 1 byte")),
+        0 => Err(Reason::Required.of(DATA, "must contain at least 1 byte")),
         1..=DATA_BYTES_MAX => Ok(data),
         bytes => {
-            let help = format!("it has {bytes} bytes; a version has at most {DATA_BYTES_MAX}");
+            let help = format!("has {bytes} bytes; a version may have at most {DATA_BYTES_MAX}");
             Err(Reason::Constraint.of(DATA, help))
         }
     }
@@ -34,7 +34,7 @@ pub(super) fn check_crc32(data: &Plaintext, expected: u32) -> Result<(), Argumen
         return Ok(());
     }
     // The actual checksum is not returned, because it would leak information about the data.
-    let help = "it is not the CRC-32 (IEEE 802.3) of the decoded data: send both again";
+    let help = "does not match the CRC-32 (IEEE 802.3) of the decoded data; send both again";
     Err(Reason::Constraint.of(DATA_CRC32, help))
 }
 
@@ -62,7 +62,7 @@ mod tests {
             (read("{}"), Reason::Format),
         ] {
             let Err(refused) = read else {
-                panic!("it is refused");
+                panic!("the data is rejected");
             };
             assert_eq!((refused.argument, refused.reason), (DATA, reason));
         }
@@ -73,7 +73,7 @@ mod tests {
         let data = Plaintext::new(b"123456789".to_vec());
         assert_eq!(check_crc32(&data, 0xcbf4_3926), Ok(()));
         // The CRC-32C (Castagnoli) of the same data.
-        let refused = check_crc32(&data, 0xe306_9283).expect_err("it is another");
+        let refused = check_crc32(&data, 0xe306_9283).expect_err("the checksum differs");
         assert_eq!(refused.argument, DATA_CRC32);
     }
 }

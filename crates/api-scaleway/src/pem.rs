@@ -7,15 +7,15 @@ use zeroize::Zeroizing;
 /// Why data is not PEM. Line numbers start at 1.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub(super) enum PemError {
-    #[error("the data has to be PEM, and is no text")]
+    #[error("the data must be PEM, but is not text")]
     NotText,
-    #[error("the data has to be PEM, and no line begins a block (-----BEGIN ...-----)")]
+    #[error("the data must be PEM, but contains no block (-----BEGIN ...-----)")]
     NoBlock,
     #[error("the PEM block that begins at line {line} has no end (-----END ...-----)")]
     NoEnd { line: usize },
-    #[error("the PEM block that begins at line {line} has another name at its end")]
+    #[error("the PEM block that begins at line {line} ends with a different label")]
     OtherEnd { line: usize },
-    #[error("the PEM block that begins at line {line} holds no base64")]
+    #[error("the PEM block that begins at line {line} is not valid base64")]
     NotBase64 { line: usize },
 }
 

@@ -54,7 +54,7 @@ impl ScalewayQuery {
         let flag = |text: &str| match text {
             "true" | "True" | "1" => Ok(true),
             "false" | "False" | "0" => Ok(false),
-            _ => Err(Reason::Format.of(name, "it has to be true or false")),
+            _ => Err(Reason::Format.of(name, "must be true or false")),
         };
         self.text(name).map(flag).transpose()
     }
@@ -69,7 +69,7 @@ impl ScalewayQuery {
             0 => Self::PAGE_SIZE,
             size if size <= Self::PAGE_SIZE_MAX => size,
             _ => {
-                let help = format!("a page has at most {} items", Self::PAGE_SIZE_MAX);
+                let help = format!("must be at most {}", Self::PAGE_SIZE_MAX);
                 return Err(Reason::Constraint.of("page_size", help));
             }
         };
@@ -84,7 +84,7 @@ impl ScalewayQuery {
         let number = |text: &str| {
             let is_number = text.bytes().all(|digit| digit.is_ascii_digit());
             let number = is_number.then(|| text.parse().ok()).flatten();
-            number.ok_or_else(|| Reason::Format.of(name, "it has to be a whole number, and not negative"))
+            number.ok_or_else(|| Reason::Format.of(name, "must be a non-negative integer"))
         };
         self.text(name).map(number).transpose()
     }

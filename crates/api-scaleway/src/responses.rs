@@ -186,7 +186,7 @@ mod tests {
     }
 
     fn shown(name: &str, settings: &SecretSettings, deletion: Option<Removal>) -> Option<String> {
-        let name = SecretName::new(name).expect("it is one");
+        let name = SecretName::new(name).expect("the input is valid");
         let known = SecretSummary {
             secret: SecretId([0xab; 16]),
             name: &name,
@@ -201,7 +201,7 @@ mod tests {
             used_by: &[],
         };
         let secret = Secret::new(&place(), known)?;
-        Some(String::from_utf8(one(&secret).body().to_vec()).expect("it is JSON"))
+        Some(String::from_utf8(one(&secret).body().to_vec()).expect("the body is JSON"))
     }
 
     /// The fields, their order and their empty values match recorded responses of Scaleway's service.
@@ -222,7 +222,7 @@ mod tests {
             since_ms: 0,
             until_ms: 1,
         };
-        let deleted = shown("c", &settings, Some(deletion)).expect("it can be said");
+        let deleted = shown("c", &settings, Some(deletion)).expect("the name has a valid path");
         for part in [
             r#""path":"/","#,
             r#""protected":true"#,

@@ -7,7 +7,7 @@ const ARGUMENT: &str = "revision";
 
 /// Parses `latest`, `latest_enabled` or a version number.
 pub(super) fn read(text: &str) -> Result<Which, ArgumentError> {
-    const FORMS: &str = "`latest`, `latest_enabled` or a whole number from 1 to 4294967295";
+    const FORMS: &str = "`latest`, `latest_enabled` or an integer from 1 to 4294967295";
     match text {
         "latest" => return Ok(Which::Highest),
         "latest_enabled" => return Ok(Which::LatestEnabled),
@@ -19,12 +19,12 @@ pub(super) fn read(text: &str) -> Result<Which, ArgumentError> {
             "latest" | "latest_enabled" => ", in lower case",
             _ => "",
         };
-        return Err(Reason::Format.of(ARGUMENT, format!("a revision is {FORMS}{hint}")));
+        return Err(Reason::Format.of(ARGUMENT, format!("must be {FORMS}{hint}")));
     }
     let number = text.parse().ok().and_then(Version::new);
     number
         .map(Which::Number)
-        .ok_or_else(|| Reason::Constraint.of(ARGUMENT, format!("no version has this number: {FORMS}")))
+        .ok_or_else(|| Reason::Constraint.of(ARGUMENT, format!("is out of range; must be {FORMS}")))
 }
 
 #[cfg(test)]
@@ -33,7 +33,7 @@ mod tests {
 
     #[test]
     fn a_revision_is_a_number_or_one_of_two_words() {
-        let number = |number| Which::Number(Version::new(number).expect("it is none of 0"));
+        let number = |number| Which::Number(Version::new(number).expect("0 is not a revision"));
         for (text, which) in [
             ("latest", Which::Highest),
             ("latest_enabled", Which::LatestEnabled),

@@ -35,7 +35,7 @@ impl NewSecret {
         let name = said
             .name
             .as_deref()
-            .ok_or_else(|| Reason::Required.of("name", "a secret has a name"))?;
+            .ok_or_else(|| Reason::Required.of("name", "the secret's name is required"))?;
         let name = place
             .store
             .secret(said.folder.clone().unwrap_or_default().secret(name)?);
@@ -63,7 +63,8 @@ impl SecretFields {
             check_new("path", folder, "a")?;
         }
         if fields.text("key_id")?.is_some_and(|key| !key.is_empty()) {
-            let help = "there is no Key Manager here; leave it out: every secret is encrypted with the cluster's own keys";
+            let help = "Key Manager is not supported; omit this field (every secret is encrypted with the \
+                 cluster's own keys)";
             return Err(Reason::Constraint.of("key_id", help).into());
         }
         let policy = fields.object("ephemeral_policy")?;
@@ -119,17 +120,17 @@ fn check_project(fields: &ScalewayBody, place: &Location) -> Result<(), Scaleway
     let said = fields.text(PROJECT)?;
     let said = said.as_ref().map_or("", |said| said.as_str());
     if said.is_empty() {
-        let help = format!("it has to be the project's UUID; that of the API key is {own}");
+        let help = format!("must be the project's UUID; the API key's project is {own}");
         return Err(Reason::Required.of(PROJECT, help).into());
     }
     let project: Uuid = said.parse().map_err(|_| {
         let help = if said.contains('$') {
-            "a shell replaces no variable between single quotes: end them before it and go on after it, as in \
-             '{\"project_id\": \"'\"$PROJECT_ID\"'\"}'"
+            "the shell does not expand variables inside single quotes; close the quotes around the \
+             variable, as in '{\"project_id\": \"'\"$PROJECT_ID\"'\"}'"
         } else {
-            "it has to be a UUID"
+            "must be a UUID"
         };
-        Reason::Format.of(PROJECT, format!("{help}; the project of the API key is {own}"))
+        Reason::Format.of(PROJECT, format!("{help}; the API key's project is {own}"))
     })?;
     if place.is_asked(Some(project), None) {
         Ok(())
@@ -147,7 +148,7 @@ fn kind(fields: &ScalewayBody) -> Result<&'static str, ArgumentError> {
         Some(known) => Ok(known.as_str()),
         None => {
             let known = SecretType::ALL.map(SecretType::as_str).join(", ");
-            Err(Reason::Unknown.of("type", format!("it has to be one of {known}")))
+            Err(Reason::Unknown.of("type", format!("must be one of {known}")))
         }
     }
 }
@@ -155,7 +156,7 @@ fn kind(fields: &ScalewayBody) -> Result<&'static str, ArgumentError> {
 /// Validates tags and removes duplicates. Their order is preserved, because clients compare it.
 fn checked_tags(tags: Vec<String>) -> Result<Vec<String>, ArgumentError> {
     if tags.iter().any(|tag| tag.is_empty()) {
-        return Err(Reason::Constraint.of("tags", "no tag is empty"));
+        return Err(Reason::Constraint.of("tags", "a tag must not be empty"));
     }
     let mut known = BTreeSet::new();
     let is_first: Vec<bool> = tags.iter().map(|tag| known.insert(tag.as_str())).collect();

@@ -86,7 +86,7 @@ pub(super) async fn add_owner(call: Call, secret: SecretParam, fields: ScalewayB
         if let Some(product) = product.as_ref().filter(|product| !used_by.contains(product)) {
             if used_by.len() >= OWNERS_MAX {
                 return Err(OperationError::Invalid(format!(
-                    "a secret has at most {OWNERS_MAX} owners"
+                    "a secret may have at most {OWNERS_MAX} owners"
                 )));
             }
             used_by.push(product.clone());
@@ -109,7 +109,7 @@ fn product(fields: &ScalewayBody) -> Result<Option<String>, ScalewayError> {
         .unwrap_or_default();
     let is_allowed = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'_';
     if product.len() > PRODUCT_BYTES_MAX || !product.bytes().all(is_allowed) {
-        let help = "it has to name a product, such as `edge_services` or `s2s_vpn`";
+        let help = "must name a product, such as `edge_services` or `s2s_vpn`";
         return Err(Reason::Format.of(PRODUCT, help).into());
     }
     Ok(Some(product).filter(|product| !matches!(product.as_str(), "" | "unknown_product")))
@@ -165,6 +165,6 @@ async fn taken(call: &Call, name: &FullName, instead: &str) -> ScalewayError {
         |seen| responses::uuid(seen.secret.secret).to_string(),
     );
     let folder = Folder::of(&name.name).map_or_else(String::new, |(folder, _)| folder.to_string());
-    let help = format!("the folder {folder} has a secret of this name: {instead}");
+    let help = format!("the directory {folder} already has a secret with this name: {instead}");
     ScalewayError::Taken { id, help }
 }

@@ -59,7 +59,7 @@ mod tests {
     fn the_resource_comes_from_the_path_or_the_query() {
         let about = |uri: &str| About {
             action: None,
-            uri: uri.parse().expect("it is an address"),
+            uri: uri.parse().expect("the URI is valid"),
         };
         let secret = |uri: &str| Subject(&about(uri)).secret();
         let path = "/v1beta1/regions/fr-par/secrets/1-2";

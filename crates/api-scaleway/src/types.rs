@@ -104,7 +104,7 @@ struct FlatObject(Object);
 impl FlatObject {
     fn read(data: &[u8]) -> Result<Self, String> {
         let object = Object::parse(data)
-            .map_err(|error| format!("the data has to be a JSON object that is not nested, and {error}"))?;
+            .map_err(|error| format!("the data must be a flat JSON object, but {error}"))?;
         for (name, value) in object.fields() {
             let given = match value.as_bytes().first() {
                 Some(b'{') => "an object",
@@ -114,7 +114,7 @@ impl FlatObject {
             };
             let name = shown(&name);
             return Err(format!(
-                "{name} has to be a text, a number or a boolean, and is {given}"
+                "{name} must be a string, a number or a boolean, but is {given}"
             ));
         }
         Ok(Self(object))
@@ -122,7 +122,7 @@ impl FlatObject {
 
     fn text(&self, name: &str) -> Result<Zeroizing<String>, String> {
         let value = self.0.field(name).ok_or_else(|| format!("{name} is missing"))?;
-        object::text_of(value).ok_or_else(|| format!("{name} has to be a text, in quotes"))
+        object::text_of(value).ok_or_else(|| format!("{name} must be a string"))
     }
 
     fn has_texts(&self, names: &[&str]) -> Result<(), String> {
@@ -145,14 +145,14 @@ fn database(flat: &FlatObject) -> Result<(), String> {
     let engine = flat.text("engine")?.to_ascii_lowercase();
     // Scaleway's managed databases have engine names such as "PostgreSQL-15", which users copy.
     if engine != "other" && !engine.starts_with("postgres") && !engine.starts_with("mysql") {
-        return Err("engine has to be postgres, mysql or other".to_owned());
+        return Err("engine must be postgres, mysql or other".to_owned());
     }
     let port = flat.text("port")?;
     let is_number = port.bytes().all(|digit| digit.is_ascii_digit()) && port.parse::<u16>().is_ok();
     if is_number {
         Ok(())
     } else {
-        Err("port has to be a whole number from 0 to 65535".to_owned())
+        Err("port must be an integer from 0 to 65535".to_owned())
     }
 }
 
@@ -234,17 +234,17 @@ mod tests {
             (
                 BasicCredentials,
                 r#"{"username":"u","password":2}"#,
-                "password has to be a text",
+                "password must be a string",
             ),
             (DatabaseCredentials, "{}", "username is missing"),
-            (DatabaseCredentials, &number, "port has to be a text"),
-            (DatabaseCredentials, &port, "port has to be a whole number"),
-            (DatabaseCredentials, &engine, "engine has to be"),
+            (DatabaseCredentials, &number, "port must be a string"),
+            (DatabaseCredentials, &port, "port must be an integer"),
+            (DatabaseCredentials, &engine, "engine must be"),
             (SshKey, r#"{"ssh_private_key":" "}"#, "ssh_private_key is empty"),
             (
                 SshKey,
                 "-----BEGIN OPENSSH PRIVATE KEY-----",
-                "has to be a JSON object",
+                "must be a flat JSON object",
             ),
             (Certificate, "hunter2", "PEM"),
         ] {

@@ -188,7 +188,7 @@ fn statuses(query: &ScalewayQuery) -> Result<Vec<&str>, ArgumentError> {
     let asked = query.texts(STATUS).filter(|status| *status != "unknown_status");
     let statuses = asked.map(|status| match KNOWN.contains(&status) {
         true => Ok(status),
-        false => Err(Reason::Unknown.of(STATUS, format!("it has to be one of {}", KNOWN.join(", ")))),
+        false => Err(Reason::Unknown.of(STATUS, format!("must be one of {}", KNOWN.join(", ")))),
     });
     statuses.collect()
 }
@@ -231,8 +231,8 @@ fn missing_data(fields: &ScalewayBody) -> ArgumentError {
         payload::DATA,
     ]);
     let help = match others.as_slice() {
-        [other] => format!("the value belongs here, in base64: rename the field `{other}` to `data`"),
-        _ => "the value belongs here, in base64".to_owned(),
+        [other] => format!("put the base64-encoded value in this field: rename `{other}` to `data`"),
+        _ => "put the base64-encoded value in this field".to_owned(),
     };
     Reason::Required.of(payload::DATA, help)
 }

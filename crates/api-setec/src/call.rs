@@ -29,7 +29,10 @@ impl FromRequest<Arc<Edge>> for Call {
         let (parts, _) = request.into_parts();
         check_form(&parts.method, &parts.headers)?;
         let arrival = Arrival::of(&parts.extensions);
-        let action = arrival.asked().action.expect("each method has one");
+        let action = arrival
+            .asked()
+            .action
+            .expect("every setec route has an audit action");
         let caller = admission::admit(edge, &parts, Dialect::Setec, action).await?;
         Ok(Self {
             body: body::read(edge, arrival).await?,

@@ -109,10 +109,10 @@ fn answer(error: &OperationError) -> Answer {
         | OperationError::JudgedAnew
         | OperationError::NeedsUpgrade => with(StatusCode::INTERNAL_SERVER_ERROR).retry_after(retry::SOON),
         OperationError::Damaged(reason) => {
-            tracing::error!(target: LOG_TARGET, reason, "an operation met damage");
+            tracing::error!(target: LOG_TARGET, reason, "an operation failed on corrupt data");
             Answer::text(
                 StatusCode::INTERNAL_SERVER_ERROR,
-                "internal error; the node's log says more",
+                "internal error; see the node's log",
             )
         }
     }

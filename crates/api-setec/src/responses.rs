@@ -63,7 +63,7 @@ fn write_value(value: &[u8], version: Version) -> Answer {
     body.resize(start + encoded_bytes, 0);
     STANDARD
         .encode_slice(value, &mut body[start..])
-        .expect("base64 writes four bytes for three, padded");
+        .expect("the buffer fits padded base64");
     body.extend_from_slice(format!("\",\"Version\":{version}}}").as_bytes());
     Answer::json_bytes(StatusCode::OK, body)
 }

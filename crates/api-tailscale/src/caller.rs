@@ -171,7 +171,7 @@ mod tests {
     use hyper::header::HeaderValue;
 
     fn headers(credential: &str) -> HeaderMap {
-        let credential = HeaderValue::from_str(credential).expect("a header's value");
+        let credential = HeaderValue::from_str(credential).expect("a valid header value");
         HeaderMap::from_iter([(AUTHORIZATION, credential)])
     }
 

@@ -60,7 +60,7 @@ pub(super) async fn list(call: Call, query: Query) -> HandlerResult {
             if !body.ends_with(b"[") {
                 body.push(b',');
             }
-            serde_json::to_writer(&mut body, &shown(device)).expect("it has a JSON form");
+            serde_json::to_writer(&mut body, &shown(device)).expect("a device always serializes to JSON");
         }
         if !page.has_more {
             break;
@@ -109,7 +109,7 @@ pub(super) async fn set_tags(call: Call, body: TailscaleBody) -> HandlerResult {
     if !body.has("tags") {
         return Err(TailscaleError::invalid(
             "tags",
-            "is required; an empty list takes all away",
+            "is required; an empty list removes all tags",
         ));
     }
     let tags = body.tags("tags")?;
@@ -193,7 +193,8 @@ impl DeviceFilter {
                 // Ignoring an unknown filter would return too many devices, and the client may go on to
                 // delete them.
                 _ => {
-                    let help = "machines are selected by nodeId, hostname, os, user, tags, authorized and isEphemeral";
+                    let help = "devices can be filtered only by nodeId, hostname, os, user, tags, authorized and \
+                         isEphemeral";
                     return Err(TailscaleError::invalid("query", help));
                 }
             };

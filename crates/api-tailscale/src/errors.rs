@@ -108,13 +108,13 @@ impl Refuse for TailscaleError {
             Self::Denied(reason) => told(StatusCode::FORBIDDEN, reason),
             Self::Field { name, help } => told(StatusCode::BAD_REQUEST, &format!("{name}: {help}")),
             Self::NoObject(error) => {
-                let message = format!("the body has to be a JSON object: {error}");
+                let message = format!("the body must be a JSON object: {error}");
                 told(StatusCode::BAD_REQUEST, &message)
             }
             Self::NotFound(what) => told(StatusCode::NOT_FOUND, &format!("{what} not found")),
-            Self::NoSuchPath => told(StatusCode::NOT_FOUND, "there is no such path"),
+            Self::NoSuchPath => told(StatusCode::NOT_FOUND, "no such route"),
             Self::NoSuchMethod { allowed } => {
-                let message = format!("the path has these methods: {allowed}");
+                let message = format!("method not allowed; this route supports {allowed}");
                 told(StatusCode::METHOD_NOT_ALLOWED, &message)
             }
             Self::Body(error) => of_body(*error),
@@ -206,8 +206,8 @@ fn of_operation(error: &OperationError) -> Answer {
             with(StatusCode::SERVICE_UNAVAILABLE).retry_after(retry::SOON)
         }
         OperationError::Damaged(reason) => {
-            tracing::error!(target: LOG_TARGET, reason, "an operation met damage");
-            let message = "internal error; the node's log says more";
+            tracing::error!(target: LOG_TARGET, reason, "an operation failed on corrupt data");
+            let message = "internal error; see the node's log";
             told(StatusCode::INTERNAL_SERVER_ERROR, message)
         }
     }
@@ -257,7 +257,7 @@ mod tests {
         assert_eq!(answer.headers()[CONTENT_TYPE], "application/json");
         let after = answer.headers().get(RETRY_AFTER);
         let after = after.map(|after| after.to_str().expect("digits").to_owned());
-        let body: Value = serde_json::from_slice(answer.body()).expect("it is JSON");
+        let body: Value = serde_json::from_slice(answer.body()).expect("the body is JSON");
         assert!(body["message"].is_string(), "{body}");
         (answer.status().as_u16(), body, after)
     }

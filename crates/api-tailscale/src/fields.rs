@@ -44,24 +44,24 @@ impl TailscaleBody {
 
     /// An object field.
     pub(super) fn object(&self, name: &'static str) -> Result<Option<Self>, TailscaleError> {
-        let wrong = |_| TailscaleError::invalid(name, "has to be an object");
+        let wrong = |_| TailscaleError::invalid(name, "must be an object");
         let object = self.0.object(name).map_err(wrong)?;
         Ok(object.map(|object| Self(object.into())))
     }
 
     /// A boolean field, false if absent.
     pub(super) fn flag(&self, name: &'static str) -> Result<bool, TailscaleError> {
-        self.or_default(name, "has to be true or false")
+        self.or_default(name, "must be true or false")
     }
 
     /// A string field, empty if absent.
     pub(super) fn text(&self, name: &'static str) -> Result<String, TailscaleError> {
-        self.or_default(name, "has to be a text")
+        self.or_default(name, "must be a string")
     }
 
     /// A number of seconds, 0 if absent.
     pub(super) fn seconds(&self, name: &'static str) -> Result<u64, TailscaleError> {
-        self.or_default(name, "has to be a whole number of seconds, and not negative")
+        self.or_default(name, "must be a non-negative whole number of seconds")
     }
 
     /// A list of tags, empty if absent.
@@ -81,7 +81,7 @@ impl TailscaleBody {
     }
 
     fn texts(&self, name: &'static str) -> Result<Vec<String>, TailscaleError> {
-        self.or_default(name, "has to be a list of texts")
+        self.or_default(name, "must be a list of strings")
     }
 
     fn or_default<T: DeserializeOwned + Default>(
@@ -102,7 +102,7 @@ pub(super) fn query_flag(query: &Query, name: &'static str) -> Result<bool, Tail
     match query.first(name) {
         None | Some("false") => Ok(false),
         Some("true") => Ok(true),
-        Some(_) => Err(TailscaleError::invalid(name, "has to be true or false")),
+        Some(_) => Err(TailscaleError::invalid(name, "must be true or false")),
     }
 }
 

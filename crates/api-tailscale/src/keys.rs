@@ -70,13 +70,13 @@ pub(super) async fn create(call: Call, body: TailscaleBody) -> HandlerResult {
         }
         "api" => Err(TailscaleError::invalid(
             "keyType",
-            "API access tokens are made by `conclave keys create-api`",
+            "create API access tokens with `conclave keys create-api`",
         )),
         "federated" => Err(TailscaleError::invalid(
             "keyType",
-            "federated identities are not supported; an OAuth client (`client`) does the same with a secret",
+            "federated identities are not supported; use an OAuth client (`client`) with a secret",
         )),
-        _ => Err(TailscaleError::invalid("keyType", "has to be auth or client")),
+        _ => Err(TailscaleError::invalid("keyType", "must be auth or client")),
     }
 }
 
@@ -132,7 +132,7 @@ pub(super) async fn change(call: Call, body: TailscaleBody) -> HandlerResult {
     if KeyType::of(&key.key) != Some(KeyType::Client) {
         return Err(TailscaleError::invalid(
             "keyType",
-            "the key is no OAuth client, and only these can be changed",
+            "the key is not an OAuth client, and only OAuth clients can be changed",
         ));
     }
     let said = client_fields(&call, &body).await?;
@@ -180,11 +180,11 @@ async fn client_fields(call: &Call, body: &TailscaleBody) -> Result<(String, Tai
     if rights.scopes.is_empty() {
         return Err(TailscaleError::invalid(
             "scopes",
-            "an OAuth client needs one at least",
+            "an OAuth client needs at least one scope",
         ));
     }
     if rights.scopes.need_tags() && rights.tags.is_empty() {
-        let help = "the scopes auth_keys and devices:core need one at least";
+        let help = "the scopes auth_keys and devices:core require at least one tag";
         return Err(TailscaleError::invalid("tags", help));
     }
     if !call.holder.may_give(&rights) {
@@ -207,7 +207,7 @@ fn lifetime(body: &TailscaleBody) -> Result<Duration, TailscaleError> {
         0 => Ok(longest),
         seconds if seconds <= longest.as_secs() => Ok(Duration::from_secs(seconds)),
         _ => {
-            let help = format!("is at most {} (90 days)", longest.as_secs());
+            let help = format!("must be at most {} (90 days)", longest.as_secs());
             Err(TailscaleError::invalid("expirySeconds", help))
         }
     }
@@ -222,7 +222,7 @@ fn answer(key: &KnownKey) -> HandlerResult {
 fn answer_with_secret(made: Granted<ApiKey>) -> HandlerResult {
     let key = KnownKey::from(made.lease);
     let shown = shown(&key, Some(&made.bearer)).ok_or_else(|| {
-        let what = "a key was made of another kind than was asked for";
+        let what = "the created key has a different type than requested";
         OperationError::Damaged(what.to_owned())
     })?;
     let no_store = HeaderValue::from_static("no-store");

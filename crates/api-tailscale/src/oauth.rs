@@ -71,12 +71,12 @@ impl FromRequest<Arc<Edge>> for TokenRequest {
             edge.guesses.count(from);
             // Called only to log and count the failure.
             let _ = admit(edge, &parts, Err(Unidentified::TokenUnknown));
-            let help = "there is no OAuth client with this secret, or no longer";
+            let help = "the OAuth client secret is unknown, or its client was deleted";
             return Err(refused(OauthError::InvalidClient, help));
         };
         let principal = Principal::new(PrincipalKind::Key, &client_id);
         let identity = Identity {
-            principal: principal.expect("ids of keys are short and plain"),
+            principal: principal.expect("a key ID is a valid principal name"),
             device: None,
             grants: Arc::new(Grants::all()),
         };
@@ -164,7 +164,7 @@ impl Form {
                 _ => true,
             };
             if !is_new {
-                let help = format!("{name} stands twice in the form");
+                let help = format!("{name} occurs more than once in the form");
                 return Err(refused(OauthError::InvalidRequest, &help));
             }
         }
@@ -177,7 +177,7 @@ fn secret(headers: &HeaderMap, form: &Form) -> Result<Zeroizing<String>, Tailsca
     let in_form = form.client_secret.clone().filter(|secret| !secret.is_empty());
     match (basic(headers), in_form) {
         (Some(_), Some(_)) => {
-            let help = "the client's secret stands in the form and in a header: one is enough";
+            let help = "the client secret is in both the form and the Authorization header; send only one";
             Err(refused(OauthError::InvalidRequest, help))
         }
         // Section 2.3.1 form-encodes the user and password, but a valid secret has no character that this
@@ -185,7 +185,8 @@ fn secret(headers: &HeaderMap, form: &Form) -> Result<Zeroizing<String>, Tailsca
         (Some((_, password)), None) => Ok(password),
         (None, Some(secret)) => Ok(secret),
         (None, None) => {
-            let help = "the client's secret is missing: client_secret in the form, or basic authentication";
+            let help =
+                "the client secret is missing; send client_secret in the form, or use basic authentication";
             Err(refused(OauthError::InvalidClient, help))
         }
     }
@@ -199,7 +200,7 @@ fn wanted(form: &Form, held: &TailnetRights) -> Result<TailnetRights, TailscaleE
         .as_deref()
         .is_some_and(|kind| kind != "client_credentials")
     {
-        let help = "grant_type has to be client_credentials";
+        let help = "grant_type must be client_credentials";
         return Err(refused(OauthError::UnsupportedGrantType, help));
     }
     let invalid = |help: &dyn std::fmt::Display| refused(OauthError::InvalidScope, &help.to_string());
@@ -243,7 +244,7 @@ mod tests {
         let wanted = Form::read(form.as_bytes()).and_then(|form| wanted(&form, &held()));
         wanted.map_err(|refusal| match refusal {
             TailscaleError::Oauth { code, .. } => code,
-            _ => panic!("a client reads errors of its own"),
+            _ => panic!("expected an OAuth error"),
         })
     }
 

@@ -40,7 +40,7 @@ impl Answer {
     /// A JSON response.
     pub fn json(status: StatusCode, body: &impl Serialize) -> Self {
         let mut bytes = Zeroizing::new(Vec::with_capacity(256));
-        serde_json::to_writer(&mut *bytes, body).expect("our messages always have a JSON form");
+        serde_json::to_writer(&mut *bytes, body).expect("response types always serialize to JSON");
         Self::json_bytes(status, bytes)
     }
 
@@ -80,7 +80,7 @@ impl Answer {
             match read.ok()? {
                 (Some(Ok(part)), parts) => Some((part, (parts, open))),
                 (Some(Err(error)), _) => {
-                    tracing::error!(target: LOG_TARGET, %error, "a backup breaks off: the state cannot be read");
+                    tracing::error!(target: LOG_TARGET, %error, "aborted a backup: the state cannot be read");
                     None
                 }
                 (None, _) => None,
@@ -109,7 +109,7 @@ impl Answer {
     /// Sets `Retry-After`, rounded up to whole seconds.
     pub fn retry_after(mut self, after: Duration) -> Self {
         let seconds = after.as_millis().div_ceil(1000).max(1);
-        let value = HeaderValue::from_str(&seconds.to_string()).expect("digits are a header value");
+        let value = HeaderValue::from_str(&seconds.to_string()).expect("digits are a valid header value");
         self.headers.insert(header::RETRY_AFTER, value);
         self
     }

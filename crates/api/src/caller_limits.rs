@@ -20,27 +20,30 @@ const LOG_TARGET: &str = "conclave::server::call";
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum NotAdmitted {
     /// The caller could not be authenticated. The reason has already been logged and counted.
-    #[error("access denied: the caller could not be identified; show a certificate of the clients' CA")]
+    #[error(
+        "access denied: the caller could not be identified; present a client certificate issued by the \
+         client CA"
+    )]
     Unidentified,
     /// The caller presented the certificate of a device that is deleted or not approved.
     #[error(
-        "access denied: this machine is not known here, or no longer: it was deleted, or waits for its approval; to come \
-         back it has to join again"
+        "access denied: this device is unknown, was deleted, or is not approved; approve it with \
+         `conclave devices approve`, or join again with `conclave join`"
     )]
     UnknownDevice,
     /// The presented Tailscale API key is unknown, expired or deleted.
-    #[error("access denied: there is no such key, or no longer")]
+    #[error("access denied: the API key is unknown, expired or deleted")]
     UnknownKey,
     /// The key lacks the `secrets` scope, so it is valid only for the Tailscale API.
     #[error(
-        "access denied: the key that was presented lacks the scope `secrets`, and opens Tailscale's API only"
+        "access denied: the API key lacks the scope `secrets`, so it is valid only for the Tailscale API"
     )]
     KeyWithoutSecrets,
     /// The caller is over its own limits.
     #[error(transparent)]
     Limited(OperationError),
     /// All concurrency slots are taken.
-    #[error("too many requests are being worked on")]
+    #[error("the node is handling too many requests (limits.requests_in_flight); retry later")]
     Busy,
 }
 
@@ -73,7 +76,7 @@ pub fn admit_anybody(
     let source = source_of(Arrival::of(&parts.extensions).connection.remote.ip());
     let principal = Principal::new(PrincipalKind::Address, source.to_string());
     let identity = Identity {
-        principal: principal.expect("addresses are short and plain"),
+        principal: principal.expect("an IP address is a valid principal name"),
         device: None,
         grants: Arc::new(Grants::all()),
     };
@@ -130,7 +133,7 @@ pub fn admit_on_account(
 fn report_unidentified(arrival: &Arrival, reason: &Unidentified) {
     static REPORTS: ReportsByKind = ReportsByKind::new();
     let (remote, request_id) = (&arrival.connection.remote, &arrival.request_id);
-    let what = "refused a caller that could not be identified";
+    let what = "rejected an unauthenticated caller";
     match REPORTS.count(reason.kind(), Instant::now()) {
         Some(refused) => tracing::warn!(target: LOG_TARGET, %remote, %request_id, %reason, refused, "{what}"),
         None => tracing::debug!(target: LOG_TARGET, %remote, %request_id, %reason, "{what}"),

@@ -24,10 +24,11 @@ use std::{
 pub type Refuse = fn(StatusCode, &str) -> Answer;
 
 /// The error for a response that does not fit into the budget now.
-const NO_ROOM: &str = "too many large answers wait to be sent (limits.large_answer_bytes)";
+const NO_ROOM: &str =
+    "too many large responses are waiting to be sent (limits.large_answer_bytes); retry later";
 /// The error for a response that exceeds the whole budget, so that a retry cannot help.
 const NEVER_ROOM: &str =
-    "the answer alone is larger than all that may wait to be sent (limits.large_answer_bytes)";
+    "the response is larger than limits.large_answer_bytes; request less, or raise the limit";
 /// `Retry-After` while other responses use up the budget.
 const NO_ROOM_RETRY: Duration = Duration::from_secs(1);
 
@@ -155,7 +156,10 @@ impl<F: Future<Output = Response> + Unpin> Future for Answering<F> {
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Response> {
         let response = match &mut self.answer {
             Ok(answering) => ready!(Pin::new(answering).poll(context)),
-            Err(refusal) => refusal.take().expect("polled once").into_response(),
+            Err(refusal) => refusal
+                .take()
+                .expect("the future is not polled after completion")
+                .into_response(),
         };
         let bytes = response.body().size_hint().exact().unwrap_or(0);
         let refused = match self.arrival.make_room(bytes as usize) {

@@ -155,7 +155,7 @@ where
 /// Responds to other methods with 405 and `Allow`. HEAD is rejected too, because it would be audited as a
 /// read that returned nothing.
 fn only<R: Refuse>(allowed: &str, methods: MethodRouter<Arc<Edge>>) -> MethodRouter<Arc<Edge>> {
-    let header = HeaderValue::from_str(allowed).expect("names of methods are a header's value");
+    let header = HeaderValue::from_str(allowed).expect("HTTP method names are a valid header value");
     let refusal = R::no_such_method(allowed);
     let refuse = entered::<R, _>(None, move || async move { ([(ALLOW, header)], refusal) });
     methods.head(refuse.clone()).fallback(refuse)

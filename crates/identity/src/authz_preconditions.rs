@@ -63,7 +63,7 @@ pub enum Unjudged {
     #[error(transparent)]
     Propose(#[from] ProposeError),
     /// Something that the authorization depends on has changed. The client must retry.
-    #[error("what the call is judged by was changed; try again")]
+    #[error("the permissions or the target changed during the request; try again")]
     Changed,
     /// The local data is corrupt or cannot be decrypted.
     #[error("{0}")]

@@ -56,7 +56,7 @@ impl Caller {
         let name = format!("{}{cluster}/{node}", NodeName::SCHEME);
         Self {
             principal: Principal::new(PrincipalKind::Uri, name)
-                .expect("names of clusters and nodes are short and plain"),
+                .expect("a node's URI is a valid principal name"),
             account: None,
             device: None,
             grants: Arc::default(),

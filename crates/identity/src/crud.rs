@@ -93,7 +93,7 @@ impl CrudSettings {
             ("crud.enforce_scopes", crud.enforce_scopes),
         ] {
             if is_strict && wanted == Some(false) {
-                let reason = "can be false only in a cluster for development (dev = true)";
+                let reason = "can be false only in a development cluster (dev = true)";
                 return Err(CrudFault::new(key, reason));
             }
         }
@@ -113,8 +113,9 @@ impl CrudSettings {
     /// The configuration keys whose URL is neither HTTPS nor loopback, each with a warning about the
     /// consequence.
     pub fn unencrypted(crud: &CrudSection) -> impl Iterator<Item = (&'static str, &'static str)> {
-        const WHO: &str = "is asked without TLS: whoever is on the way there can say who calls";
-        const WHAT: &str = "is asked without TLS: whoever is on the way there can decide what callers may do";
+        const WHO: &str = "does not use TLS, so an attacker on the network can impersonate any caller";
+        const WHAT: &str =
+            "does not use TLS, so an attacker on the network can forge authorization decisions";
         let is_open = |address: &&String| Site::new(address, "").is_ok_and(|site| site.is_open_to_others());
         // With `jwks_url` the issuer is only compared.
         let issuer = crud.issuer.as_ref().filter(|_| crud.jwks_url.is_none());
@@ -231,7 +232,7 @@ mod tests {
 
     #[test]
     fn only_development_clusters_work_without_tokens() {
-        let plain = |dev| CrudSettings::of(&config(dev, CrudSection::default())).expect("it is right");
+        let plain = |dev| CrudSettings::of(&config(dev, CrudSection::default())).expect("the input is valid");
         assert!(plain(false).needs_token && plain(false).needs_scope);
         assert!(!plain(true).needs_token && !plain(true).needs_scope);
         let open = || CrudSection {

@@ -39,7 +39,7 @@ impl Development {
         let root_token = root_token.and_then(|path| match RootToken::read(path) {
             Ok(token) => Some(token),
             Err(fault) => {
-                tracing::error!(target: LOG_TARGET, %fault, "the root token cannot be used");
+                tracing::error!(target: LOG_TARGET, %fault, "cannot read the root token file");
                 None
             }
         });
@@ -68,7 +68,7 @@ impl Development {
         let is_root = self.root_token.as_ref().is_some_and(|root| root.is(token));
         (is_root && self.is_in_force(remote)).then(|| {
             let principal = Principal::new(PrincipalKind::Token, ROOT);
-            all_rights(principal.expect("the name is short and plain"))
+            all_rights(principal.expect("`root` is a valid principal name"))
         })
     }
 

@@ -17,7 +17,10 @@ fn certificates() {
         let node = in_bounded_memory(input.len(), || certified_name(&CertificateDer::from(input)));
         match client {
             Ok(client) => {
-                assert!(node.is_err(), "one certificate is a client's and a node's");
+                assert!(
+                    node.is_err(),
+                    "a certificate was accepted as both a client's and a node's"
+                );
                 let written = client.principal.to_string();
                 assert_eq!(written.parse(), Ok(client.principal.clone()));
                 assert!((1..=1024).contains(&client.principal.name().len()));

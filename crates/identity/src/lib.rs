@@ -76,13 +76,13 @@ pub struct Identity {
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum Unidentified {
     /// The caller has neither a certificate nor a tailnet address.
-    #[error("no client certificate was shown")]
+    #[error("no client certificate was presented")]
     NoCertificate,
     /// The API requires a token and none was presented.
     #[error("no token was presented")]
     TokenMissing,
     /// The token is unknown or not valid here.
-    #[error("the token that was presented is not known")]
+    #[error("the presented token is unknown")]
     TokenUnknown,
     /// The certificate expired while its connection was open.
     #[error("the client certificate expired")]
@@ -92,39 +92,39 @@ pub enum Unidentified {
     CertificateRevoked,
     /// Only a role of the cert auth method trusts the certificate.
     #[error(
-        "the client certificate is of no CA of the clients' (`tls.client_authority`): it is good for logging in by it \
-         (`auth/cert`), and for nothing else"
+        "the client certificate was not issued by a client CA (`tls.client_authority`), so it is valid \
+         only for logging in with `auth/cert`"
     )]
     CertificateOfRole,
     /// The device is deleted or not approved, or this cluster did not sign its certificate.
     #[error(
-        "the certificate of a machine that joined is not in force: the machine was deleted or waits for its approval, or \
-         this cluster did not sign it"
+        "the device certificate is not valid: the device was deleted or is not approved, or this cluster \
+         did not sign it"
     )]
     DeviceUnknown,
     /// The node cannot authenticate the caller now. This is an outage, not a denial.
     #[error(transparent)]
     Unjudged(#[from] Unjudged),
     /// The connection did not arrive through the tailnet.
-    #[error("no client certificate was shown, and the connection did not come in through the tailnet")]
+    #[error("no client certificate was presented, and the connection did not arrive through the tailnet")]
     NotOnTailnet,
     /// The Tailscale daemon is unreachable.
-    #[error("the Tailscale daemon at {socket} cannot be asked: {reason}")]
+    #[error("cannot query the Tailscale daemon at {socket}: {reason}")]
     DaemonGone { socket: String, reason: String },
     /// The daemon forwards tailnet connections over loopback, and this connection is not one of them.
     #[error(
-        "no client certificate was shown, and the connection is from this machine, not from the Tailscale daemon, \
-         which runs without a network device (userspace networking) and passes on callers of the tailnet by loopback"
+        "no client certificate was presented, and this loopback connection was not forwarded by the \
+         Tailscale daemon (userspace networking)"
     )]
     UserspaceNetworking,
     /// The daemon does not know the caller.
     #[error("the Tailscale daemon does not know the caller")]
     UnknownToDaemon,
     /// The daemon's response is invalid.
-    #[error("the Tailscale daemon's answer cannot be used: {0}")]
+    #[error("the Tailscale daemon's response is invalid: {0}")]
     UnusableAnswer(String),
     /// Too many callers are waiting for the daemon.
-    #[error("too many callers wait for the Tailscale daemon")]
+    #[error("too many callers are waiting for the Tailscale daemon")]
     TooManyWaiting,
 }
 
@@ -301,7 +301,7 @@ impl Identifier {
         let _waiting = waiting.map_err(|_| Unidentified::TooManyWaiting)?;
         timeout(TAILNET_TIMEOUT, connection.on_tailnet(tailscale))
             .await
-            .unwrap_or_else(|_| Err(tailscale.gone("it does not answer")))
+            .unwrap_or_else(|_| Err(tailscale.gone("it does not respond")))
     }
 }
 

@@ -80,13 +80,13 @@ pub enum Undecided {
     #[error("the policy decision point {0}")]
     Unanswered(#[from] ProviderError),
     /// The response's status was not 200.
-    #[error("the policy decision point refused to decide: {0}")]
+    #[error("the policy decision point responded with {0}")]
     Refused(StatusCode),
     /// The request timed out.
-    #[error("the policy decision point did not answer in time")]
+    #[error("the policy decision point did not respond in time")]
     Late,
     /// The response is not a valid decision.
-    #[error("the policy decision point gave an answer that is no decision")]
+    #[error("the policy decision point's response is not a valid decision")]
     Unusable,
 }
 
@@ -254,7 +254,7 @@ mod tests {
 
     fn point(advisory: &[&str]) -> PolicyPoint {
         PolicyPoint {
-            site: Site::new("http://127.0.0.1:1", "").expect("it is an address"),
+            site: Site::new("http://127.0.0.1:1", "").expect("the URI is valid"),
             token: None,
             timeout: Duration::from_secs(2),
             retries: 0,
@@ -283,7 +283,7 @@ mod tests {
     fn a_verdict_has_the_decision_points_id_or_a_random_one() {
         let id = |context: Value| {
             let verdict = point(&[]).verdict(&json!({"decision": true, "context": context}));
-            verdict.expect("it is a decision").id
+            verdict.expect("the decision is valid").id
         };
         assert_eq!(id(json!({"decision_id": "d-1", "id": "0"})), "d-1");
         assert_eq!(id(json!({"id": 7})), "7");

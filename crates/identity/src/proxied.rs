@@ -74,22 +74,19 @@ mod tests {
         let ours = row(8200, 40000, "01", 1, 12);
         assert!(is_known(&[ours.clone(), daemons.clone()], 7));
         assert!(!is_known(&[ours.clone(), daemons.clone()], 8), "another user's");
-        assert!(!is_known(&[ours], 7), "it is gone");
+        assert!(!is_known(&[ours], 7), "the socket is closed");
         let elsewhere = row(40000, 9999, "01", 7, 13);
         assert!(
             !is_known(&[elsewhere.clone(), daemons.clone()], 7),
-            "which is meant?"
+            "two sockets share the address"
         );
         assert!(
             !is_known(&[daemons.clone(), elsewhere.clone()], 7),
-            "which is meant?"
+            "two sockets share the address"
         );
-        assert!(!is_known(&[elsewhere], 7), "it goes elsewhere");
+        assert!(!is_known(&[elsewhere], 7), "the socket has another peer");
         let resting = row(40000, 9999, "06", 0, 0);
-        assert!(
-            is_known(&[resting, daemons], 7),
-            "an address that rests is nobody's"
-        );
+        assert!(is_known(&[resting, daemons], 7), "a closed socket is ignored");
         assert!(
             !is_known(&[row(40000, 8200, "08", 7, 11)], 7),
             "it is being closed"
@@ -107,7 +104,7 @@ mod tests {
         let (std::net::SocketAddr::V4(local), std::net::SocketAddr::V4(remote)) =
             (client.peer_addr().unwrap(), client.local_addr().unwrap())
         else {
-            panic!("both are of IPv4");
+            panic!("both addresses are IPv4");
         };
         let user = rustix::process::geteuid().as_raw();
         assert!(is_sole_socket(local, remote, user));

@@ -67,15 +67,16 @@ pub struct Revoked {
 pub enum RevokeError {
     #[error(transparent)]
     Propose(#[from] ProposeError),
-    #[error("the cluster refused it: {0}")]
+    #[error("the cluster rejected the revocation: {0}")]
     Refused(Refusal),
     #[error(
-        "{REVOKED_MAX} certificates are revoked, as many as there may be; use revocation lists (tls.client_revocations)"
+        "the limit of {REVOKED_MAX} revoked certificates is reached; use revocation lists \
+         (tls.client_revocations)"
     )]
     TooMany,
     #[error(
-        "{STRANGE_MAX} certificates are revoked; more only if somebody could use them: give the certificate itself, \
-         which an authority of this cluster signed, or ask a node that it was shown to"
+        "{STRANGE_MAX} certificates are revoked, so only known ones can be added: give the certificate \
+         itself, signed by one of this cluster's CAs, or send the request to a node that has seen it"
     )]
     TooManyStrange,
 }
@@ -253,7 +254,7 @@ impl Revocations {
                 tracing::error!(
                     target: LOG_TARGET,
                     %fingerprint,
-                    "this node's own certificate is revoked, and no other node speaks to it; give it a new one \
+                    "this node's own certificate is revoked, so other nodes reject it; install a new one \
                      (tls.node_certificate) and send SIGHUP"
                 );
             }

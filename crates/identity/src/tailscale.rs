@@ -98,7 +98,7 @@ impl Tailscale {
     ) -> Result<Identity, Unidentified> {
         let status = self.daemon_status().await?;
         if status.backend_state != "Running" {
-            return Err(self.gone(format!("it is in the state {:?}", status.backend_state)));
+            return Err(self.gone(format!("its state is {:?}", status.backend_state)));
         }
         let who = if status.has_network_device == Some(false) {
             self.who_is_proxied(local, remote).await?
@@ -146,7 +146,8 @@ impl Tailscale {
             tracing::warn!(
                 target: LOG_TARGET,
                 rules = unusable.len(),
-                "a tailnet caller's capability {CAPABILITY} has rules that cannot be used, and the others hold: {first}"
+                "skipped invalid rules in a tailnet caller's capability {CAPABILITY}; its other rules \
+                 apply: {first}"
             );
         }
     }
@@ -169,13 +170,13 @@ impl Tailscale {
     /// The daemon's response to a route, and the UID that it runs as.
     async fn ask<T: DeserializeOwned>(&self, route: &str) -> Result<(T, u32), Unidentified> {
         let answer = timeout(ANSWER_TIMEOUT, self.exchange(route)).await;
-        let (status, body, user) = answer.map_err(|_| self.gone("it does not answer"))??;
+        let (status, body, user) = answer.map_err(|_| self.gone("it does not respond"))??;
         match status {
             StatusCode::OK => serde_json::from_slice(&body)
                 .map(|answer| (answer, user))
                 .map_err(|error| Unidentified::UnusableAnswer(format!("{:?}", error.classify()))),
             StatusCode::NOT_FOUND => Err(Unidentified::UnknownToDaemon),
-            status => Err(self.gone(format!("it answered {status}"))),
+            status => Err(self.gone(format!("it responded with {status}"))),
         }
     }
 
@@ -359,7 +360,7 @@ mod tests {
         assert!(identity.grants.allows(Action::Get, &name));
         assert!(
             !identity.grants.allows(Action::Put, &name),
-            "the older spelling counts only alone"
+            "the older capability name is only a fallback"
         );
         assert_eq!(
             daemon.asked(),

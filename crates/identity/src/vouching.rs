@@ -205,7 +205,7 @@ mod tests {
         let between = CertifiedIssuer::signed_by(params("between", authority), key, &ours).unwrap();
         let client = issued(&between, |_| {});
         assert!(speak(&[ours.der()], &[&client, between.der()]));
-        assert!(!speak(&[ours.der()], &[&client]), "one is missing between them");
+        assert!(!speak(&[ours.der()], &[&client]), "an intermediate is missing");
         assert!(speak(&[between.der()], &[&client]));
     }
 

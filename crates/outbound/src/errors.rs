@@ -61,7 +61,7 @@ pub fn certificate_problem(error: &CertificateError) -> String {
         }
         CertificateError::Revoked => "was revoked".to_owned(),
         CertificateError::UnknownIssuer | CertificateError::BadSignature => {
-            "is of another CA than the given one".to_owned()
+            "is not issued by the configured CA".to_owned()
         }
         CertificateError::NotValidForName => "is for another host".to_owned(),
         CertificateError::NotValidForNameContext { presented, .. } if presented.is_empty() => {

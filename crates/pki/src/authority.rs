@@ -55,13 +55,13 @@ pub struct Issued {
 #[derive(Debug, thiserror::Error)]
 pub enum PkiError {
     /// The name is not allowed in a certificate.
-    #[error("{name:?} cannot stand in a certificate")]
+    #[error("{name:?} is not a valid name for a certificate")]
     Name { name: String },
     /// This CA does not sign that kind of certificate.
-    #[error("this is the CA of {0}; it does not sign that")]
+    #[error("the CA for {0} cannot sign this kind of certificate")]
     WrongAuthority(&'static str),
     /// Generating or parsing a key or certificate failed.
-    #[error("cannot make or read a certificate: {0}")]
+    #[error("cannot create or read a certificate: {0}")]
     Certificate(#[from] rcgen::Error),
     /// Reading or writing a file failed.
     #[error("{0}")]
@@ -355,7 +355,7 @@ mod tests {
         for host in ["127.0.0.1", "localhost", "a", "test"] {
             assert!(
                 !is_server_of(&nodes, &node, host),
-                "a node passes for the API at {host}"
+                "a node certificate is accepted for the API at {host}"
             );
         }
         assert!(is_server_of(&nodes, &api, "localhost") && !is_client_of(&nodes, &api));
@@ -390,11 +390,11 @@ mod tests {
         assert_ne!(
             next.raw_serial(),
             parsed.raw_serial(),
-            "each is revoked by itself"
+            "each certificate has its own serial number"
         );
         assert_eq!(parsed.subject().iter().count(), 0);
         let names = parsed.subject_alternative_name().unwrap().unwrap();
-        assert!(names.critical, "nothing else names it");
+        assert!(names.critical, "the certificate has no other name");
         assert_eq!(
             names.value.general_names,
             [GeneralName::URI("conclave-device://test/n3Xk9")]

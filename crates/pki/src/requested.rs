@@ -25,13 +25,13 @@ pub struct RequestedKey {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum RequestError {
     /// The input is not a complete CSR in PEM.
-    #[error("it is no certificate request by PEM (PKCS #10)")]
+    #[error("it is not a PEM certificate request (PKCS #10)")]
     Malformed,
     /// The key's algorithm is not supported, as with RSA.
-    #[error("its key is none of Ed25519, P-256 and P-384")]
+    #[error("its key must be Ed25519, P-256 or P-384")]
     Algorithm,
     /// The signature does not prove possession of the key.
-    #[error("its signature is not by its own key")]
+    #[error("its signature does not match its key")]
     Signature,
 }
 

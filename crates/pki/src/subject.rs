@@ -16,10 +16,10 @@ pub enum CertificateNameError {
     #[error("the certificate cannot be parsed")]
     Malformed,
     /// A node's certificate.
-    #[error("a node's certificate is no client's")]
+    #[error("a node certificate cannot be used as a client certificate")]
     Node,
     /// A device certificate has a malformed or an additional name.
-    #[error("the certificate names a machine that joined, and something else beside")]
+    #[error("a device certificate must have exactly one valid device name and no other name")]
     Device,
     /// It has no name of any type.
     #[error("the certificate has no URI, e-mail, DNS or common name")]
@@ -28,7 +28,7 @@ pub enum CertificateNameError {
     #[error("the certificate has more than one {0} name")]
     TwoNames(&'static str),
     /// The name is not a valid principal.
-    #[error("the certificate's name cannot be used: {0}")]
+    #[error("the certificate's name is invalid: {0}")]
     Name(#[from] PrincipalError),
 }
 

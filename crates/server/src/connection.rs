@@ -64,7 +64,7 @@ pub(super) async fn serve(
         stream = handshaking => match stream {
             Ok(Ok(stream)) => stream,
             Ok(Err(error)) => return refused(remote, &error_in_words(&error)),
-            Err(_) => return refused(remote, "the TLS handshake took too long"),
+            Err(_) => return refused(remote, "the TLS handshake timed out"),
         },
     };
     let (tcp, tls) = stream.get_ref();
@@ -218,7 +218,7 @@ async fn handshake(mut stream: TcpStream, config: Arc<ServerConfig>) -> io::Resu
     if stream.peek(&mut first).await? > 0 && first[0].is_ascii_uppercase() {
         let text = "this port speaks HTTPS; use https://\n";
         send_raw_error(&mut stream, &first, "400 Bad Request", text).await?;
-        return Err(io::Error::other("the peer speaks plain HTTP"));
+        return Err(io::Error::other("the peer sent plain HTTP"));
     }
     stream.set_nodelay(true)?;
     TlsAcceptor::from(config).accept(stream).await
@@ -263,7 +263,7 @@ fn refused(remote: SocketAddr, reason: &str) {
 
 fn abandoned(remote: SocketAddr) {
     static REPORTS: Reports = Reports::new();
-    let what = "a connection is closed: its peer does not take its answers";
+    let what = "closed a connection whose peer does not read its responses";
     match REPORTS.count(Instant::now()) {
         Some(closed) => tracing::info!(target: LOG_TARGET, %remote, closed, "{what}"),
         None => tracing::debug!(target: LOG_TARGET, %remote, "{what}"),
@@ -307,7 +307,11 @@ async fn drive<C: GracefulConnection>(
             None => idle_by,
         };
         let next_look = [next_look, sent_by, Some(now + longest_pause)];
-        let next_look = next_look.into_iter().flatten().min().expect("one is there");
+        let next_look = next_look
+            .into_iter()
+            .flatten()
+            .min()
+            .expect("the list always has a deadline");
         let signal = async {
             tokio::select! {
                 biased;

@@ -60,7 +60,7 @@ fn entrances() {
 /// one.
 fn is_ours(host: &[u8]) -> bool {
     let host = std::str::from_utf8(host)
-        .expect("a host that came in is text")
+        .expect("an accepted host is UTF-8")
         .to_ascii_lowercase();
     let without_port = host.trim_end_matches(|c: char| c.is_ascii_digit());
     let names = [host.as_str(), without_port.strip_suffix(':').unwrap_or(&host)];

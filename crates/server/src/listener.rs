@@ -85,7 +85,8 @@ impl Listener {
                             target: LOG_TARGET,
                             source = %remote.ip(),
                             refused,
-                            "limits.connections_per_source: connections are closed, for their source has {}",
+                            "closing new connections from a source that has reached \
+                             limits.connections_per_source ({})",
                             sources.limit()
                         );
                     }
@@ -117,7 +118,7 @@ impl Listener {
             tracing::warn!(
                 target: LOG_TARGET,
                 open = connections.len(),
-                "connections are closed before they ended"
+                "the shutdown grace period is over; closing the remaining connections"
             );
             abandon.cancel();
             connections.wait().await;
@@ -166,7 +167,7 @@ mod tests {
 
     struct Large(
         Vec<u8>,
-        #[allow(dead_code, reason = "it only has to be dropped")] Arc<()>,
+        #[allow(dead_code, reason = "it only must be dropped")] Arc<()>,
     );
 
     impl AsRef<[u8]> for Large {
@@ -399,7 +400,7 @@ mod tests {
         for protocol in [&b"http/1.1"[..], b"h2"] {
             let mut idle = server.connect(None, protocol).await.unwrap();
             let said = read_to_end(&mut idle).await.unwrap_or_default();
-            assert!(!said.contains("408"), "nothing was asked: {said}");
+            assert!(!said.contains("408"), "no request was sent: {said}");
         }
         assert_eq!(server.handler.handled.load(Ordering::SeqCst), 0);
     }

@@ -109,7 +109,9 @@ impl Arrival {
 
     /// The context of the request that has these extensions.
     pub fn of(extensions: &Extensions) -> &Arc<Self> {
-        extensions.get().expect("the server gives each request its own")
+        extensions
+            .get()
+            .expect("the server adds a context to every request")
     }
 
     /// Fails if the `Host` or `Origin` check failed. With `by_any_name`, any `Host` is accepted.

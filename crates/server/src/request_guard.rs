@@ -135,9 +135,9 @@ impl Refused {
     /// The message for the client.
     pub fn message(self) -> &'static str {
         match self {
-            Self::Host => "this host is not served here; add it to api.allowed_hosts if it should be",
-            Self::Origin => "requests from this origin are not allowed",
-            Self::CrossSite => "requests across sites are not allowed",
+            Self::Host => "this host name is not served here; to allow it, add it to api.allowed_hosts",
+            Self::Origin => "requests from this origin are not allowed (api.allowed_origins)",
+            Self::CrossSite => "cross-site requests are not allowed",
         }
     }
 }

@@ -125,7 +125,10 @@ impl Future for ResponseFuture {
         let this = self.get_mut();
         let _entered = this.arrival.span.enter();
         this.has_begun = true;
-        let answering = this.answering.as_mut().expect("it is asked until it has ended");
+        let answering = this
+            .answering
+            .as_mut()
+            .expect("the future is not polled after completion");
         let answered = ready!(answering.poll_unpin(context));
         this.answering = None;
         let response = answered.ok().map(|Ok(response)| response);
@@ -154,7 +157,7 @@ impl Drop for ResponseFuture {
 fn note(response: Option<&Response>, arrival: &Arrival, began: Instant) {
     let (elapsed, request_id) = (began.elapsed(), &arrival.request_id);
     let Some(response) = response else {
-        tracing::error!(target: LOG_TARGET, %request_id, "a request was not answered");
+        tracing::error!(target: LOG_TARGET, %request_id, "a request handler panicked");
         let outcome = metrics::outcome(StatusCode::INTERNAL_SERVER_ERROR);
         let unknown = Asked::UNKNOWN;
         return metrics::count_request(unknown.api, unknown.label(), outcome, elapsed);

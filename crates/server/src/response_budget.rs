@@ -110,7 +110,11 @@ mod tests {
         let room = |who: &Principal, bytes| answers.room(who, bytes).map(Option::unwrap);
         let _first = room(&a, 12).ok().unwrap();
         let second = room(&a, 13).ok().unwrap();
-        assert_eq!(room(&a, 11).err(), Some(NoRoom::Now), "a quarter is taken");
+        assert_eq!(
+            room(&a, 11).err(),
+            Some(NoRoom::Now),
+            "the principal's quarter is used up"
+        );
         drop(second);
         let _second = room(&a, 11).ok().unwrap();
         // A single response may exceed its principal's share, but not the remaining budget.

@@ -217,7 +217,11 @@ mod tests {
         drop(sent);
         assert!(take(&known).is_none());
         assert_eq!(other.make_room(8), Err(NoRoom::Now));
-        assert_eq!(other.make_room(4), Ok(()), "what is small needs none");
+        assert_eq!(
+            other.make_room(4),
+            Ok(()),
+            "a small response needs no reservation"
+        );
         drop(rest);
         assert_eq!(other.make_room(8), Ok(()));
         assert!(take(&known).is_some());

@@ -110,18 +110,18 @@ impl Tls {
         let mut errors = Vec::new();
         match may_change.and_then(|()| read_authorities(&self.files)) {
             Ok(authorities) => clients.authorities = authorities,
-            Err(error) => errors.push(format!("the client authorities are old: {error}")),
+            Err(error) => errors.push(format!("the client CAs were not reloaded: {error}")),
         }
         match read_lists(&self.files, &clients.authorities) {
             Ok(lists) => clients.lists = lists,
-            Err(error) => errors.push(format!("the clients' revocation lists are old: {error}")),
+            Err(error) => errors.push(format!("the client revocation lists were not reloaded: {error}")),
         }
         clients.log_warnings();
         let replaced = self.replace(in_use.own.clone(), clients);
         errors.extend(
             replaced
                 .err()
-                .map(|error| format!("the client authorities are old: {error}")),
+                .map(|error| format!("the client CAs were not reloaded: {error}")),
         );
         errors
     }
@@ -206,7 +206,7 @@ impl InUse {
     pub(super) fn config(&self, handshake: Arc<Handshake>) -> Arc<ServerConfig> {
         let mut config = ServerConfig::builder_with_provider(self.provider.clone())
             .with_protocol_versions(self.versions)
-            .expect("the provider has what both versions need")
+            .expect("ring supports TLS 1.2 and 1.3")
             .with_client_cert_verifier(handshake)
             .with_cert_resolver(self.own.shown.clone());
         config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
@@ -408,7 +408,7 @@ mod tests {
                 refused.contains("api.pem: ") && refused.contains(reason),
                 "{refused}"
             );
-            assert_eq!(tls.in_use().expires, expires, "the old stays");
+            assert_eq!(tls.in_use().expires, expires, "the old certificate stays");
         });
         for (from, until) in [(now - 2 * hour, now - hour), (now + hour, now + 2 * hour)] {
             files.give(&files.api(Validity { from, until }));
@@ -472,7 +472,7 @@ mod tests {
         fs::write(files.path("revoked.pem"), "garbage").unwrap();
         let errors = tls.reload_clients(Ok(()));
         assert!(
-            errors.len() == 1 && errors[0].contains("revocation lists are old"),
+            errors.len() == 1 && errors[0].contains("revocation lists were not reloaded"),
             "{errors:?}"
         );
         assert_eq!(trusted(&tls), [last.der().clone()]);
@@ -484,7 +484,7 @@ mod tests {
             fs::write(files.path("clients.pem"), "garbage").unwrap();
             let errors = tls.reload_clients(may_change);
             assert!(
-                errors.len() == 1 && errors[0].contains("authorities are old"),
+                errors.len() == 1 && errors[0].contains("CAs were not reloaded"),
                 "{errors:?}"
             );
             assert_eq!(trusted(&tls), [last.der().clone()]);

@@ -56,7 +56,7 @@ pub fn json(message: &impl Serialize) -> Zeroizing<Vec<u8>> {
 }
 
 fn write(into: impl io::Write, message: &impl Serialize) {
-    serde_json::to_writer(into, message).expect("our messages always have a JSON form");
+    serde_json::to_writer(into, message).expect("response types always serialize to JSON");
 }
 
 /// A writer that only counts bytes.

@@ -9,7 +9,7 @@ pub fn random_bytes<const N: usize>() -> [u8; N] {
             Ok(count) => filled += count,
             Err(rustix::io::Errno::INTR) => {}
             // Crashing is better than keys, nonces or salts that are not random.
-            Err(error) => panic!("the operating system gives no randomness: {error}"),
+            Err(error) => panic!("the operating system returned no random bytes: {error}"),
         }
     }
     bytes

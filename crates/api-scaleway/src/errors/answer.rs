@@ -37,7 +37,7 @@ pub(super) fn of(refusal: &ScalewayError, about: &Subject<'_>) -> Answer {
         ScalewayError::Expired { since_ms } => expired(about.version(), *since_ms),
         ScalewayError::Precondition { precondition, help } => unmet(precondition, help),
         ScalewayError::NoSuchPath => {
-            let message = "there is no such path; paths begin with /secret-manager/v1beta1/regions/{region}/";
+            let message = "no such route; paths start with /secret-manager/v1beta1/regions/{region}/";
             not_found(("path", about.path()), message)
         }
         ScalewayError::NoSuchMethod { allowed } => no_such_method(allowed),
@@ -59,8 +59,7 @@ fn admission_error(refusal: &AdmissionError, about: &Subject<'_>) -> Answer {
             unknown_caller(&format!("authentication is denied: {denied}"), method, reason)
         }
         AdmissionError::UnknownRegion => {
-            let help = "there is no such region here; unless the configuration names others, these are \
-                        fr-par, nl-ams and pl-waw";
+            let help = "unknown region; the default regions are fr-par, nl-ams and pl-waw";
             invalid(&Reason::Unknown.of("region", help))
         }
         AdmissionError::NotAdmitted(lacking @ NotAdmitted::KeyWithoutSecrets) => {
@@ -93,23 +92,22 @@ fn of_operation(error: &OperationError, about: &Subject<'_>) -> Answer {
         OperationError::Invalid(_) => constraint("request"),
         OperationError::TooLarge { .. } => constraint("data"),
         OperationError::MetadataTooLarge { .. } => {
-            let help = format!("what is said of it, tags included, is too much: {message}");
+            let help = format!("the metadata, including tags, is too large: {message}");
             invalid(&Reason::Constraint.of("description", help))
         }
         OperationError::Protected => unmet("protected_resource", "cannot delete a protected secret"),
         OperationError::Deleted => {
-            let help = "the secret is scheduled for deletion: POST …/secrets/{secret_id}/restore undoes that";
+            let help =
+                "the secret is scheduled for deletion: restore it with POST …/secrets/{secret_id}/restore";
             unmet("scheduled_for_deletion", help)
         }
         OperationError::NumbersOverlap => {
-            let help = "another secret had versions with the same numbers at that path and name, and whoever reads \
-                        there would take one value for the other: create a secret there, copy the value into it, and \
-                        delete this one";
+            let help = "another secret at that path and name had the same version numbers, so clients could \
+                 confuse their values: create a new secret there, copy the value into it, and delete this \
+                 one";
             unmet("version_numbers_overlap", help)
         }
-        OperationError::AlreadyExists => {
-            taken(about.secret(), "another secret has this path and name by now")
-        }
+        OperationError::AlreadyExists => taken(about.secret(), "another secret now has this path and name"),
         OperationError::NotAvailable => unmet("version_not_enabled", &message),
         OperationError::NotDeleted => unmet("not_scheduled_for_deletion", &message),
         OperationError::NotRestorable => unmet("not_restorable", &message),
@@ -131,10 +129,10 @@ fn of_operation(error: &OperationError, about: &Subject<'_>) -> Answer {
             later().retry_after(retry::SOON)
         }
         OperationError::Damaged(reason) => {
-            tracing::error!(target: LOG_TARGET, reason, "an operation met damage");
+            tracing::error!(target: LOG_TARGET, reason, "an operation failed on corrupt data");
             internal(
                 StatusCode::INTERNAL_SERVER_ERROR,
-                "internal error; the node's log says more",
+                "internal error; see the node's log",
             )
         }
     }
@@ -155,13 +153,13 @@ mod tests {
     fn told(refusal: impl Into<ScalewayError>, path: &str) -> (u16, Value, Option<String>) {
         let about = About {
             action: Some(Action::Configure),
-            uri: path.parse().expect("it is a path"),
+            uri: path.parse().expect("the URI is valid"),
         };
         let answer = refusal.into().answer(&about);
         assert_eq!(answer.headers()[CONTENT_TYPE], "application/json");
         let after = answer.headers().get(RETRY_AFTER);
         let after = after.map(|after| after.to_str().expect("digits").to_owned());
-        let body = serde_json::from_slice(answer.body()).expect("it is JSON");
+        let body = serde_json::from_slice(answer.body()).expect("the body is JSON");
         (answer.status().as_u16(), body, after)
     }
 
@@ -266,10 +264,10 @@ mod tests {
     #[test]
     fn server_rejections_use_the_same_format() {
         for status in [403, 421, 500, 503] {
-            let status = StatusCode::from_u16(status).expect("it is one");
+            let status = StatusCode::from_u16(status).expect("the input is valid");
             let answer = ScalewayError::at_entrance(status, "why");
             assert_eq!(answer.status(), status);
-            let body: Value = serde_json::from_slice(answer.body()).expect("it is JSON");
+            let body: Value = serde_json::from_slice(answer.body()).expect("the body is JSON");
             assert!(body["message"].is_string() && body["type"].is_string(), "{body}");
         }
     }

@@ -48,7 +48,7 @@ pub(super) fn not_found((resource, id): Resource<'_, impl AsRef<str>>, message: 
 
 /// 405 `method_not_allowed`.
 pub(super) fn no_such_method(allowed: &str) -> Answer {
-    let message = format!("the path has these methods: {allowed}");
+    let message = format!("method not allowed; this route supports {allowed}");
     typed(
         StatusCode::METHOD_NOT_ALLOWED,
         "method_not_allowed",

@@ -83,7 +83,7 @@ pub(super) enum AdmissionError {
     #[error(transparent)]
     Denied(#[from] AuthenticationError),
     /// The request's path names a region that is not configured.
-    #[error("there is no such region here")]
+    #[error("unknown region")]
     UnknownRegion,
     /// The caller or the node is over a limit.
     #[error(transparent)]
@@ -98,11 +98,11 @@ pub(super) enum AdmissionError {
 pub(super) enum AuthenticationError {
     #[error("no secret key was presented: the header X-Auth-Token is missing or empty")]
     Missing,
-    #[error("what was presented is no secret key: one is a UUID")]
+    #[error("the secret key is malformed: it must be a UUID")]
     Malformed,
-    #[error("a JSON web token was presented; only secret keys of API keys are known here")]
+    #[error("JSON web tokens are not supported: use the secret key of an API key")]
     WebToken,
-    #[error("there is no API key with this secret key, or no longer")]
+    #[error("the secret key is unknown, or its API key was deleted")]
     Unknown,
     #[error("the API key has expired")]
     Expired,
@@ -148,7 +148,7 @@ impl From<BodyError> for ScalewayError {
 
 impl From<ObjectError> for ScalewayError {
     fn from(error: ObjectError) -> Self {
-        let help = format!("the body has to be a JSON object: {error}");
+        let help = format!("the body must be a JSON object: {error}");
         Self::Argument(Reason::Format.of(BODY, help))
     }
 }

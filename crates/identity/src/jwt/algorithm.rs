@@ -39,7 +39,7 @@ pub enum Algorithm {
 
 /// The algorithm is not supported.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("it is none of RS256, RS384, RS512, PS256, PS384, PS512, ES256, ES384 and EdDSA")]
+#[error("it must be one of RS256, RS384, RS512, PS256, PS384, PS512, ES256, ES384 and EdDSA")]
 pub struct UnknownAlgorithm;
 
 impl Algorithm {

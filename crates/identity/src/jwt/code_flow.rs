@@ -112,7 +112,7 @@ impl Client<'_> {
         deadline: Instant,
     ) -> Result<String, ProviderError> {
         let endpoints = providers.endpoints(self.at, deadline).await?;
-        let address = self.endpoint(endpoints.authorization, "nobody can log in there")?;
+        let address = self.endpoint(endpoints.authorization, "it has no authorization endpoint")?;
         let challenge = URL_SAFE_NO_PAD.encode(Sha256::digest(&attempt.verifier));
         let scopes = asked_scopes(scopes);
         let max_age = attempt.max_age_s.to_string();
@@ -158,7 +158,7 @@ impl Client<'_> {
     ) -> Result<DeviceLogin, FlowError> {
         let endpoints = providers.endpoints(self.at, deadline).await?;
         let site = endpoints.device_authorization.clone();
-        let site = self.endpoint(site, "it knows no logins of devices")?;
+        let site = self.endpoint(site, "it has no device authorization endpoint")?;
         let scopes = asked_scopes(scopes);
         self.post(providers, &endpoints, &site, &[("scope", &scopes)], deadline)
             .await
@@ -210,10 +210,10 @@ impl Client<'_> {
             .require_expiry()
             .map_err(|error| wrong(&error.to_string()))?;
         if claims.text("sub").is_none_or(str::is_empty) {
-            return Err(wrong("it says of nobody who it is (sub)"));
+            return Err(wrong("the subject (sub) claim is missing"));
         }
         if !self.is_for_us(&claims) {
-            return Err(wrong("it was made out for another client (aud, azp)"));
+            return Err(wrong("it was issued for another client (aud, azp)"));
         }
         if let Some(attempt) = attempt {
             if claims.text("nonce") != Some(&attempt.nonce) {
@@ -247,7 +247,7 @@ impl Client<'_> {
         let claims = serde_json::from_slice(&answer).ok().and_then(Claims::new);
         let claims = claims.filter(|claims| claims.text("sub") == Some(subject));
         let claims =
-            claims.ok_or_else(|| site.unusable("it says nothing of the user that was asked about"))?;
+            claims.ok_or_else(|| site.unusable("the userinfo is not about the requested subject"))?;
         Ok(Some(claims))
     }
 
@@ -271,7 +271,7 @@ impl Client<'_> {
         deadline: Instant,
     ) -> Result<Tokens, FlowError> {
         let endpoints = providers.endpoints(self.at, deadline).await?;
-        let site = self.endpoint(endpoints.token.clone(), "no code can be exchanged there")?;
+        let site = self.endpoint(endpoints.token.clone(), "it has no token endpoint")?;
         let deadline = deadline.max(Instant::now() + TOKEN_ENDPOINT_TIMEOUT);
         self.post(providers, &endpoints, &site, said, deadline).await
     }

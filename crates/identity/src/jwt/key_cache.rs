@@ -215,7 +215,7 @@ impl Providers {
     pub async fn endpoints(&self, at: &Published, deadline: Instant) -> Result<Endpoints, ProviderError> {
         let held = self.source(at).cached_or_fetch(deadline).await?;
         let endpoints = held.endpoints.clone();
-        endpoints.ok_or_else(|| at.site().unusable("it is no issuer of OpenID Connect"))
+        endpoints.ok_or_else(|| at.site().unusable("it is not an OpenID Connect issuer"))
     }
 
     /// Checks that a provider is reachable and publishes a valid key set.
@@ -330,7 +330,7 @@ impl Source {
                 Ok(held)
             }
             Err(error) => {
-                tracing::warn!(target: LOG_TARGET, %error, "the keys of an identity provider could not be read");
+                tracing::warn!(target: LOG_TARGET, %error, "cannot fetch the keys of an identity provider");
                 asked.failed = Some((Instant::now(), error.clone()));
                 Err(error)
             }
@@ -377,7 +377,7 @@ impl Published {
         let set = calls.get(&jwks, deadline).await?.succeeded(&jwks)?;
         let keys = PublicKey::all_from_jwks(&set);
         Ok(Held {
-            keys: keys.ok_or_else(|| jwks.unusable("it is no set of keys (JWKS)"))?,
+            keys: keys.ok_or_else(|| jwks.unusable("it is not a JSON Web Key Set (JWKS)"))?,
             endpoints,
             read,
         })
@@ -408,13 +408,14 @@ impl Endpoints {
         let answer = calls.get(&configuration, deadline).await?;
         let answer = answer.succeeded(&configuration)?;
         let said: Configuration = serde_json::from_slice(&answer)
-            .map_err(|_| site.unusable("it is no configuration of an issuer of OpenID Connect"))?;
+            .map_err(|_| site.unusable("it is not an OpenID Connect discovery document"))?;
         if said.issuer != issuer {
-            return Err(site.unusable("it says that it is another issuer than the one that was configured"));
+            return Err(site.unusable("its issuer differs from the configured one"));
         }
         let at = |address: Option<String>| address.and_then(|address| site.elsewhere(&address));
         let jwks = at(Some(said.jwks_uri));
-        let jwks = jwks.ok_or_else(|| site.unusable("its keys lie at no address that is safe to ask"))?;
+        let jwks =
+            jwks.ok_or_else(|| site.unusable("its jwks_uri is invalid or downgrades HTTPS to HTTP"))?;
         let ways = said.token_endpoint_auth_methods_supported;
         let has_way = |way: &str| ways.iter().any(|known| known == way);
         let endpoints = Self {

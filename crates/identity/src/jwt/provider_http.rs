@@ -29,7 +29,7 @@ pub struct Site {
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum SiteError {
     /// The URL is not a valid HTTP or HTTPS URL.
-    #[error("it must be an address that begins with https:// or http://")]
+    #[error("it must be a URL that begins with https:// or http://")]
     Address,
     /// The CA bundle cannot be parsed.
     #[error("could not parse CA PEM value successfully")]
@@ -176,18 +176,18 @@ impl Site {
 impl fmt::Display for Fault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Unreachable(reason) => write!(f, "cannot be asked: {reason}"),
-            Self::Late => f.write_str("did not answer in time"),
-            Self::Busy => f.write_str("is waited for by too many already"),
+            Self::Unreachable(reason) => write!(f, "is unreachable: {reason}"),
+            Self::Late => f.write_str("did not respond in time"),
+            Self::Busy => f.write_str("has too many pending requests"),
             Self::Status(status) if status.is_redirection() => {
                 write!(
                     f,
-                    "sends elsewhere ({status}), where nobody is asked; give that address itself"
+                    "responded with a redirect ({status}), which is not followed; configure the final URL"
                 )
             }
             Self::Status(status) => write!(f, "refused: {status}"),
-            Self::TooLong => write!(f, "gave an answer of more than {ANSWER_BYTES_MAX} bytes"),
-            Self::Unusable(why) => write!(f, "gave an answer that cannot be used: {why}"),
+            Self::TooLong => write!(f, "sent a response of more than {ANSWER_BYTES_MAX} bytes"),
+            Self::Unusable(why) => write!(f, "sent an invalid response: {why}"),
         }
     }
 }
@@ -205,7 +205,8 @@ impl Answered {
     /// The body parsed as JSON, or an error unless the status is 2xx.
     pub fn read<T: DeserializeOwned>(self, site: &Site) -> Result<T, ProviderError> {
         let body = self.succeeded(site)?;
-        serde_json::from_slice(&body).map_err(|_| site.unusable("it is not what the protocol demands"))
+        serde_json::from_slice(&body)
+            .map_err(|_| site.unusable("it does not have the format that the protocol requires"))
     }
 }
 

@@ -99,7 +99,7 @@ impl StandIn {
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let tls = ServerConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
-            .expect("the versions that there are")
+            .expect("the default TLS versions")
             .with_no_client_auth()
             .with_single_cert(vec![certificate.der().clone()], key.into())
             .expect("a certificate and its key");

@@ -217,8 +217,8 @@ async fn a_key_that_is_replaced_under_its_id_is_fetched_at_a_bounded_rate() {
 async fn errors_name_the_provider_and_never_quote_its_response() {
     let hidden = "what lies at an inner address";
     for (reply, words) in [
-        (Reply::of(hidden), "no set of keys"),
-        (Reply::of(r#"{"keys": "hidden"}"#), "no set of keys"),
+        (Reply::of(hidden), "not a JSON Web Key Set"),
+        (Reply::of(r#"{"keys": "hidden"}"#), "not a JSON Web Key Set"),
         (Reply::with(500, hidden), "refused: 500"),
         (
             Reply {
@@ -232,7 +232,11 @@ async fn errors_name_the_provider_and_never_quote_its_response() {
     ] {
         let reply = Arc::new(Mutex::new(Some(reply)));
         let provider = StandIn::start(move |_: Question| {
-            let reply = reply.lock().unwrap().take().expect("it is asked once");
+            let reply = reply
+                .lock()
+                .unwrap()
+                .take()
+                .expect("the provider gets one request");
             async move { reply }
         })
         .await;
@@ -281,7 +285,7 @@ async fn discovery_finds_an_issuers_keys() {
         let reply = match question.path.as_str() {
             "/realm/.well-known/openid-configuration" => told.lock().unwrap().to_string(),
             "/keys" => set.clone(),
-            path => panic!("{path} is asked for"),
+            path => panic!("{path} was requested"),
         };
         async move { Reply::of(reply) }
     })
@@ -324,7 +328,7 @@ async fn discovery_finds_an_issuers_keys() {
     let other = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
     let untrusted = Keys::Published(published(&other.cert.pem()));
     let error = asked(&Providers::default(), &untrusted, &jwt).await.unwrap_err();
-    assert!(error.to_string().contains("cannot be asked"), "{error}");
+    assert!(error.to_string().contains("is unreachable"), "{error}");
 }
 
 #[test]

@@ -100,7 +100,7 @@ impl<'de> Deserialize<'de> for Rule {
                         rule.mount = map.next_value::<Option<_>>()?.or(rule.mount);
                     } else if let Some(name) = KEYS.iter().find(|name| starts_with_field(&key, name)) {
                         return Err(A::Error::custom(format_args!(
-                            "an unknown key that begins with {name}: is it misspelt?"
+                            "unknown key that begins with {name}; is it misspelled?"
                         )));
                     } else {
                         map.next_value::<IgnoredAny>()?;

@@ -116,8 +116,8 @@ impl GrantsTable {
             Some(Fault {
                 line: line_in_toml(key, text, &[]).or_else(|| line_in_json(key, text)),
                 reason: format!(
-                    "a name is not what it looks like, for it has U+{character:04X}: whoever is called what one reads \
-                     there has none of these rights"
+                    "a principal's name is misleading, because it contains U+{character:04X}; a caller \
+                     with the name that it resembles does not get these permissions"
                 ),
             })
         };

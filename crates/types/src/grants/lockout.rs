@@ -21,8 +21,8 @@ pub(super) fn check(before: &Table, after: &Table) -> Result<(), String> {
     let has_rights = after.values().any(|grants| !grants.is_empty());
     if !has_rights && had_rights.any(|(principal, _)| !after.contains_key(principal)) {
         return Err(
-            "nobody would have any right any more: is the file whole? To mean it, keep everybody who loses rights in \
-             the file, with an empty list: \"cn:name\" = []"
+            "this would remove every principal's permissions; is the file complete? To do that on \
+             purpose, keep each principal in the file with an empty list: \"cn:name\" = []"
                 .to_owned(),
         );
     }
@@ -45,7 +45,7 @@ pub(super) fn warning(lost: &[Action]) -> Option<String> {
     let rights: Vec<String> = lost.iter().map(|right| format!("`{}`", right.as_str())).collect();
     (!rights.is_empty()).then(|| {
         format!(
-            "the grants give nobody the right {} any more, which somebody had before a reload",
+            "since a reload of the grants, no principal has the permission {} any more",
             rights.join(" or ")
         )
     })
@@ -131,7 +131,7 @@ mod tests {
                 (None, None) => {}
                 (Some(warning), Some(said)) => {
                     assert!(
-                        warning.contains(&format!("the right {said} any more")),
+                        warning.contains(&format!("the permission {said} any more")),
                         "{warning}"
                     );
                 }

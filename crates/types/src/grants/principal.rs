@@ -47,8 +47,8 @@ pub struct Principal {
 pub enum PrincipalError {
     /// The type is unknown.
     #[error(
-        "a principal starts with uri:, email:, dns:, cn:, tailscale:, device:, tag:, jwt:, token:, key: or \
-         address:, or is dev"
+        "a principal must start with uri:, email:, dns:, cn:, tailscale:, device:, tag:, jwt:, token:, \
+         key: or address:, or be dev"
     )]
     UnknownKind,
     /// The name is empty.

@@ -28,7 +28,7 @@ impl RuleScope {
         let namespace = NamespacePath::new(written.namespace.as_str()).map_err(malformed)?;
         match (written.store.as_deref(), written.mount.as_deref()) {
             (Some(_), Some(_)) => Err(GrantError::Malformed(
-                "a rule has either `store` or `mount`, not both".to_owned(),
+                "a rule may have either `store` or `mount`, not both".to_owned(),
             )),
             (Some(store), None) => Ok(Self::Store(StorePath {
                 namespace,

@@ -31,13 +31,13 @@ pub enum GrantError {
     #[error("malformed grant: {0}")]
     Malformed(String),
     /// An action is unknown. It is not quoted, because it may be a misplaced secret name.
-    #[error("unknown action; known are {}", Action::ALL.map(Action::as_str).join(", "))]
+    #[error("unknown action; the actions are {}", Action::ALL.map(Action::as_str).join(", "))]
     UnknownAction,
     /// The rule has `audit` or `operate` and a pattern that would seem to limit it.
-    #[error("audit and operate are about the whole cluster: grant them in a rule without `secret`")]
+    #[error("audit and operate apply to the whole cluster: grant them in a rule without `secret`")]
     LimitedClusterAction,
     /// Too many rules, actions or patterns.
-    #[error("a caller has at most {limit} rules, each with at most {limit} actions and patterns", limit = LIMIT)]
+    #[error("a principal may have at most {limit} rules, each with at most {limit} actions and patterns", limit = LIMIT)]
     TooMany,
 }
 

@@ -33,11 +33,13 @@ impl Folder {
             return if path.is_empty() {
                 Ok(Self::default())
             } else {
-                Err(Unsayable::Path("a path begins with a slash: /a/b".to_owned()))
+                Err(Unsayable::Path(
+                    "a path must begin with a slash, as in /a/b".to_owned(),
+                ))
             };
         };
         if !parts.split('/').all(is_part) {
-            let reason = "no part of a path is empty, `.` or `..`";
+            let reason = "a path segment must not be empty, `.` or `..`";
             return Err(Unsayable::Path(reason.to_owned()));
         }
         SecretName::new(parts).map_err(|error| Unsayable::Path(of_path(error)))?;
@@ -49,11 +51,11 @@ impl Folder {
     /// The full name of the secret `name` in this directory.
     pub fn secret(&self, name: &str) -> Result<SecretName, Unsayable> {
         if name.contains('/') {
-            let reason = "a name has no slash; folders are said in the path";
+            let reason = "a name must not contain a slash; put directories in the path";
             return Err(Unsayable::Name(reason.to_owned()));
         }
         if matches!(name, "." | "..") {
-            return Err(Unsayable::Name("a name is neither `.` nor `..`".to_owned()));
+            return Err(Unsayable::Name("a name must not be `.` or `..`".to_owned()));
         }
         let said = |error: NameError| Unsayable::Name(error.to_string());
         SecretName::new(name).map_err(said)?;

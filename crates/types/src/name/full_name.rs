@@ -17,12 +17,10 @@ pub enum NameError {
     #[error("the {what} contains a control character")]
     ControlCharacter { what: &'static str },
     /// A new name contains a character that is invisible or changes how others are displayed.
-    #[error(
-        "the {what} contains an invisible character, or one that changes how others are shown; no new name may"
-    )]
+    #[error("the {what} contains an invisible or formatting character, which new names must not have")]
     FormatCharacter { what: &'static str },
     /// A namespace path has an empty segment.
-    #[error("the namespace has an empty part")]
+    #[error("the namespace has an empty segment")]
     EmptyPart,
 }
 
@@ -282,7 +280,7 @@ mod tests {
     fn new_names_have_no_needless_format_characters() {
         let check = |name: &str| {
             FullName::setec(name)
-                .expect("a name, for what is stored")
+                .expect("an existing secret may have this name")
                 .check_new()
         };
         for name in [

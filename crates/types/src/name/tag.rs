@@ -16,14 +16,15 @@ pub struct Tags(BTreeSet<Tag>);
 /// An invalid tag. The message does not quote it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error(
-    "a tag is `tag:`, a letter, and then letters, digits and hyphens: {} characters after the colon at most",
+    "a tag must be `tag:`, a letter, and then letters, digits and hyphens, with at most {} characters \
+     after the colon",
     Tag::NAME_MAX
 )]
 pub struct NoTag;
 
 /// There are more than [`Tags::MAX`] tags.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("at most {} tags are possible", Tags::MAX)]
+#[error("at most {} tags are allowed", Tags::MAX)]
 pub struct TooManyTags;
 
 impl Tag {
@@ -120,7 +121,7 @@ mod tests {
 
     fn tags(texts: &[&str]) -> Tags {
         let tags = texts.iter().map(|text| text.parse::<Tag>().expect("a tag"));
-        Tags::new(tags).expect("they are few")
+        Tags::new(tags).expect("the tags are within the limit")
     }
 
     #[test]

@@ -10,7 +10,7 @@ pub struct Uuid([u8; 16]);
 
 /// An invalid UUID. The message does not quote it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("a UUID has 32 hexadecimal digits: 8-4-4-4-12")]
+#[error("a UUID must have 32 hexadecimal digits in groups of 8-4-4-4-12")]
 pub struct NoUuid;
 
 impl Uuid {

@@ -77,7 +77,9 @@ fn merge(target: &mut Value, patch: &Value) {
     if !target.is_object() {
         *target = Value::Object(Map::new());
     }
-    let fields = target.as_object_mut().expect("it is one now");
+    let fields = target
+        .as_object_mut()
+        .expect("the target was just made an object");
     for (name, value) in patch {
         if value.is_null() {
             fields.remove(name);

@@ -188,14 +188,14 @@ impl Object {
     pub fn with(&self, name: &str, value: &str) -> Self {
         let mut key = Zeroizing::new(Vec::with_capacity(string::quoted_bytes(name)));
         string::quote(name, &mut key);
-        let key = std::str::from_utf8(&key).expect("it was made from text");
+        let key = std::str::from_utf8(&key).expect("the JSON is UTF-8");
         let Node::Object(mut fields) = self.tree() else {
-            unreachable!("it is an object")
+            unreachable!("an Object's tree is an object")
         };
         match fields.iter_mut().find(|(known, _)| known.as_str() == name) {
             Some((_, present)) => *present = Node::Other(value),
             None => fields.push((
-                string::Key::of(key).expect("it was just quoted"),
+                string::Key::of(key).expect("the key was just quoted"),
                 Node::Other(value),
             )),
         }
@@ -238,7 +238,7 @@ impl Object {
 
     /// The object's JSON text.
     pub fn as_str(&self) -> &str {
-        std::str::from_utf8(&self.0).expect("it was made from text")
+        std::str::from_utf8(&self.0).expect("the JSON is UTF-8")
     }
 
     fn tree(&self) -> Node<'_> {
@@ -263,7 +263,7 @@ mod tests {
 
     #[test]
     fn a_field_is_set_and_removed() {
-        let object = Object::parse(br#"{"a":1,"b\u0021":[2]}"#).expect("it is one");
+        let object = Object::parse(br#"{"a":1,"b\u0021":[2]}"#).expect("the input is valid");
         let with = |name: &str, value: &str| object.with(name, value).as_str().to_owned();
         assert_eq!(with("b!", r#"{"c":null}"#), r#"{"a":1,"b\u0021":{"c":null}}"#);
         assert_eq!(with("\"", "3"), r#"{"a":1,"b\u0021":[2],"\"":3}"#);

@@ -50,7 +50,7 @@ pub(super) fn unquoted(string: &str) -> Option<Zeroizing<String>> {
 
 /// Appends `text` as a quoted string.
 pub(super) fn quote(text: &str, into: &mut Vec<u8>) {
-    serde_json::to_writer(into, text).expect("memory takes what is written, and text has a JSON form");
+    serde_json::to_writer(into, text).expect("serializing a string to memory cannot fail");
 }
 
 /// An upper bound on the length of `text` when quoted.

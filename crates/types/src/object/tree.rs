@@ -60,7 +60,10 @@ impl<'a> Node<'a> {
             let (key, value) = inner.split_at(length);
             inner = &value[1..];
             let value = Self::take(&mut inner);
-            fields.push((Key::of(key).expect("it was read before"), value));
+            fields.push((
+                Key::of(key).expect("the key was validated when the object was parsed"),
+                value,
+            ));
             inner = inner.strip_prefix(',').unwrap_or(inner);
         }
         *rest = &inner[1..];
