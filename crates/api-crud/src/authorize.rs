@@ -302,7 +302,7 @@ impl Call {
 fn report_undecided(error: &Undecided) {
     static REPORTS: Reports = Reports::new();
     if let Some(undecided) = REPORTS.count(Instant::now()) {
-        tracing::warn!(target: LOG_TARGET, %error, undecided, "no policy decision was obtained; the request is rejected");
+        tracing::warn!(target: LOG_TARGET, %error, undecided, "rejected a request: no policy decision");
     }
 }
 

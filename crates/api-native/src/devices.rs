@@ -64,7 +64,7 @@ async fn changed(
         Ok(id) => change(devices, &id, deadline).await,
         Err(error) => Err(error),
     };
-    let changed = changed.map_err(|error| NativeError::from(error).about("machine"))?;
+    let changed = changed.map_err(|error| NativeError::from(error).about("device"))?;
     Ok(Json(entry(&changed)))
 }
 

@@ -71,8 +71,7 @@ impl FromRequest<Arc<Edge>> for DeviceCall {
         let arrival = Arrival::of(&parts.extensions);
         let admitted = admission::admit(edge, &parts, Dialect::Conclave, Action::Login).await;
         if matches!(admitted, Err(NotAdmitted::UnknownDevice)) && is_unapproved(edge, arrival).await? {
-            let message =
-                "this device is waiting for approval; an operator must run `conclave devices approve`";
+            let message = "this device waits for approval; an operator must run `conclave devices approve`";
             return Err(NativeError::new(ErrorCode::Conflict, message));
         }
         let caller = admitted?;

@@ -35,7 +35,7 @@ impl NewSecret {
         let name = said
             .name
             .as_deref()
-            .ok_or_else(|| Reason::Required.of("name", "the secret's name is required"))?;
+            .ok_or_else(|| Reason::Required.of("name", "a secret must have a name"))?;
         let name = place
             .store
             .secret(said.folder.clone().unwrap_or_default().secret(name)?);

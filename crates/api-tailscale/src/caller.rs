@@ -102,7 +102,8 @@ impl Call {
             return Ok(());
         }
         let needed = Scopes::new([(scope, access)]).to_string();
-        Err(self.deny(format!("the key lacks the scope {needed}")).await)
+        let reason = format!("the key lacks the scope {needed}");
+        Err(self.deny(&reason, &reason).await)
     }
 
     /// Whether the caller has this scope.
@@ -110,13 +111,13 @@ impl Call {
         self.holder.rights.scopes.allow(scope, access)
     }
 
-    /// Audits a denial and returns its error.
-    pub(super) async fn deny(&self, reason: String) -> TailscaleError {
-        let (subject, deadline) = (Subject::Other(&reason), self.edge.deadline());
+    /// Audits a denial and returns an error with `message`. `audit_detail` is stored and must not change.
+    pub(super) async fn deny(&self, audit_detail: &str, message: &str) -> TailscaleError {
+        let (subject, deadline) = (Subject::Other(audit_detail), self.edge.deadline());
         let operations = &self.edge.operations;
         let denied = operations.deny(&self.caller, self.action, subject, deadline);
         match denied.await {
-            OperationError::Denied => TailscaleError::Denied(reason),
+            OperationError::Denied => TailscaleError::Denied(message.to_owned()),
             error => error.into(),
         }
     }

@@ -114,8 +114,9 @@ pub(super) async fn set_tags(call: Call, body: TailscaleBody) -> HandlerResult {
     }
     let tags = body.tags("tags")?;
     if !call.holder.may_tag(&tags) {
-        let reason = "the machine has to be given tags, and none but those of whoever tags it";
-        return Err(call.deny(reason.to_owned()).await);
+        let audit_detail = "the machine has to be given tags, and none but those of whoever tags it";
+        let message = "the device must get at least one tag, and only tags that the caller has";
+        return Err(call.deny(audit_detail, message).await);
     }
     let (devices, deadline) = (&call.edge.devices, call.edge.deadline());
     devices

@@ -99,8 +99,9 @@ async fn create_auth_key(call: &Call, body: &TailscaleBody) -> HandlerResult {
     let holder = &call.holder;
     let may_tag = holder.may_tag(&enrols.tags);
     if !may_tag {
-        let reason = "the key has to be given tags, and none but those of whoever makes it";
-        return Err(call.deny(reason.to_owned()).await);
+        let audit_detail = "the key has to be given tags, and none but those of whoever makes it";
+        let message = "the key must have at least one tag, and only tags that the caller has";
+        return Err(call.deny(audit_detail, message).await);
     }
     let key = ApiKey {
         owner: holder.owner.clone(),
@@ -188,8 +189,9 @@ async fn client_fields(call: &Call, body: &TailscaleBody) -> Result<(String, Tai
         return Err(TailscaleError::invalid("tags", help));
     }
     if !call.holder.may_give(&rights) {
-        let reason = "nobody can give an OAuth client more scopes or other tags than his own";
-        return Err(call.deny(reason.to_owned()).await);
+        let audit_detail = "nobody can give an OAuth client more scopes or other tags than his own";
+        let message = "an OAuth client may have only scopes and tags that the caller has";
+        return Err(call.deny(audit_detail, message).await);
     }
     Ok((description, rights))
 }

@@ -113,9 +113,10 @@ impl CrudSettings {
     /// The configuration keys whose URL is neither HTTPS nor loopback, each with a warning about the
     /// consequence.
     pub fn unencrypted(crud: &CrudSection) -> impl Iterator<Item = (&'static str, &'static str)> {
-        const WHO: &str = "does not use TLS, so an attacker on the network can impersonate any caller";
+        const WHO: &str =
+            "is contacted without TLS, so an attacker on the network can impersonate any caller";
         const WHAT: &str =
-            "does not use TLS, so an attacker on the network can forge authorization decisions";
+            "is contacted without TLS, so an attacker on the network can forge authorization decisions";
         let is_open = |address: &&String| Site::new(address, "").is_ok_and(|site| site.is_open_to_others());
         // With `jwks_url` the issuer is only compared.
         let issuer = crud.issuer.as_ref().filter(|_| crud.jwks_url.is_none());

@@ -61,7 +61,7 @@ pub fn certificate_problem(error: &CertificateError) -> String {
         }
         CertificateError::Revoked => "was revoked".to_owned(),
         CertificateError::UnknownIssuer | CertificateError::BadSignature => {
-            "is not issued by the configured CA".to_owned()
+            "was issued by another CA, not the configured one".to_owned()
         }
         CertificateError::NotValidForName => "is for another host".to_owned(),
         CertificateError::NotValidForNameContext { presented, .. } if presented.is_empty() => {

@@ -247,7 +247,7 @@ impl AuthorityKind {
         match self {
             Self::Nodes => "nodes",
             Self::Clients => "clients",
-            Self::Devices => "machines",
+            Self::Devices => "devices",
         }
     }
 }

@@ -245,7 +245,7 @@ async fn send_raw_error(
     }
     stream.write_all(answer.as_bytes()).await?;
     stream.shutdown().await?;
-    // Closing with unread bytes would reset the connection, and the answer might get lost.
+    // Closing with unread bytes would reset the connection, and the response might be lost.
     tokio::io::copy(&mut stream, &mut tokio::io::sink()).await?;
     Ok(())
 }

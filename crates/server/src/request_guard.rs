@@ -137,7 +137,7 @@ impl Refused {
         match self {
             Self::Host => "this host name is not served here; to allow it, add it to api.allowed_hosts",
             Self::Origin => "requests from this origin are not allowed (api.allowed_origins)",
-            Self::CrossSite => "cross-site requests are not allowed",
+            Self::CrossSite => "requests across sites are not allowed",
         }
     }
 }

@@ -92,7 +92,7 @@ fn of_operation(error: &OperationError, about: &Subject<'_>) -> Answer {
         OperationError::Invalid(_) => constraint("request"),
         OperationError::TooLarge { .. } => constraint("data"),
         OperationError::MetadataTooLarge { .. } => {
-            let help = format!("the metadata, including tags, is too large: {message}");
+            let help = format!("the metadata, tags included, is too large: {message}");
             invalid(&Reason::Constraint.of("description", help))
         }
         OperationError::Protected => unmet("protected_resource", "cannot delete a protected secret"),
@@ -103,7 +103,7 @@ fn of_operation(error: &OperationError, about: &Subject<'_>) -> Answer {
         }
         OperationError::NumbersOverlap => {
             let help = "another secret at that path and name had the same version numbers, so clients could \
-                 confuse their values: create a new secret there, copy the value into it, and delete this \
+                 confuse their values: create a secret there, copy the value into it, and delete this \
                  one";
             unmet("version_numbers_overlap", help)
         }

@@ -185,7 +185,7 @@ impl fmt::Display for Fault {
                     "responded with a redirect ({status}), which is not followed; configure the final URL"
                 )
             }
-            Self::Status(status) => write!(f, "refused: {status}"),
+            Self::Status(status) => write!(f, "responded with {status}"),
             Self::TooLong => write!(f, "sent a response of more than {ANSWER_BYTES_MAX} bytes"),
             Self::Unusable(why) => write!(f, "sent an invalid response: {why}"),
         }

@@ -115,7 +115,7 @@ fn keys_are_read_from_pem() {
     }
 }
 
-/// The answers of a JWKS server, which a test may change.
+/// The responses of a JWKS server, which a test may change.
 struct Set(Arc<Mutex<Value>>);
 
 impl Set {
@@ -219,14 +219,14 @@ async fn errors_name_the_provider_and_never_quote_its_response() {
     for (reply, words) in [
         (Reply::of(hidden), "not a JSON Web Key Set"),
         (Reply::of(r#"{"keys": "hidden"}"#), "not a JSON Web Key Set"),
-        (Reply::with(500, hidden), "refused: 500"),
+        (Reply::with(500, hidden), "responded with 500"),
         (
             Reply {
                 status: 302,
                 location: Some("http://127.0.0.1:1/elsewhere".to_owned()),
                 body: String::new(),
             },
-            "sends elsewhere",
+            "redirect",
         ),
         (Reply::of("a".repeat((1 << 20) + 1)), "more than"),
     ] {

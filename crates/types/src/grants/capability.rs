@@ -191,7 +191,7 @@ mod tests {
             let (actions, unusable) = allowed(&[&misspelt, good]);
             assert_eq!((actions, unusable.len()), (vec![Action::Get], 1), "{key}");
             let said = unusable[0].to_string();
-            assert!(said.contains("misspelt") && !said.contains("marked"), "{said}");
+            assert!(said.contains("misspelled") && !said.contains("marked"), "{said}");
         }
     }
 

@@ -71,10 +71,10 @@ mod tests {
     #[test]
     fn an_accidental_lockout_is_rejected() {
         for (after, named) in [
-            ("", "any right"),
-            ("# a template gave nothing\n", "any right"),
-            ("\"cn:app\" = []", "any right"),
-            ("\"cn:other\" = [{ secret = [\"*\"] }]", "any right"),
+            ("", "every principal"),
+            ("# a template gave nothing\n", "every principal"),
+            ("\"cn:app\" = []", "every principal"),
+            ("\"cn:other\" = [{ secret = [\"*\"] }]", "every principal"),
         ] {
             let refused = refusal(BEFORE, after).expect(after);
             assert!(refused.contains(named), "{after}: {refused}");
