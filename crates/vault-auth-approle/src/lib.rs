@@ -54,17 +54,17 @@ fn routes() -> Vec<(&'static str, At)> {
     let own = [
         (
             "/approle/login",
-            At::new("Gives a token to whoever knows a role's id and a secret-id of it.")
+            At::new("Logs in with a role ID and a secret ID.")
                 .write(Action::Login, login)
                 .fields(&[
-                    field("role_id", Kind::Text, "The role's id."),
-                    field("secret_id", Kind::Text, "A secret-id of the role."),
+                    field("role_id", Kind::Text, "The role ID."),
+                    field("secret_id", Kind::Text, "A secret ID of the role."),
                 ])
                 .with_options(RouteOptions::LOGIN),
         ),
         (
             "/approle/tidy/secret-id",
-            At::new("Nothing: secret-ids that ended go by themselves.").write(Action::Info, tidy),
+            At::new("Does nothing: expired secret IDs are removed automatically.").write(Action::Info, tidy),
         ),
     ];
     let own = own.into_iter();
@@ -222,6 +222,6 @@ fn logged_in(name: String, role: &Role, presented: Option<&Lease<SecretId>>) -> 
 async fn tidy(call: Call) -> Answer {
     envelope::accepted(
         &call.caller,
-        "There is nothing to tidy: secret-ids that ended go by themselves.",
+        "There is nothing to tidy: expired secret IDs are removed automatically.",
     )
 }

@@ -184,7 +184,10 @@ impl Role {
 
     fn take(&mut self, fields: &Fields, is_new: bool) -> Result<(), Refusal> {
         if !is_new && fields.has(LOCAL) {
-            return Err(Refusal::field(LOCAL, "it can only be said when the role is made"));
+            return Err(Refusal::field(
+                LOCAL,
+                "it can only be set when the role is created",
+            ));
         }
         SETTINGS.update(self, fields)?;
         self.parameters.update(fields, &DEPRECATED_FIELDS)
@@ -230,7 +233,7 @@ impl Codec for RoleId {
                     || id.len() > ID_BYTES_MAX
                     || id.contains(char::is_control) =>
             {
-                let reason = "it is empty, has more than 4096 bytes, or control characters";
+                let reason = "it must have 1 to 4096 bytes and no control characters";
                 Err(Refusal::field(name, reason))
             }
             id => Ok(id.map(|id| credential::trim(&id).to_owned())),
@@ -298,61 +301,61 @@ pub(super) const ROLE_SETTINGS: [RoleSetting; 11] = [
         "/approle/role/{name}/bound-cidr-list",
         &[BOUND_CIDR_LIST],
         r#"{"bound_cidr_list":[]}"#,
-        "The former path of `secret-id-bound-cidrs`.",
+        "Deprecated path of `secret-id-bound-cidrs`.",
     ),
     part(
         "/approle/role/{name}/secret-id-bound-cidrs",
         &[BOUND_CIDRS],
         r#"{"secret_id_bound_cidrs":[]}"#,
-        "From which networks one can log in.",
+        "The networks from which logins are allowed.",
     ),
     part(
         "/approle/role/{name}/token-bound-cidrs",
         &["token_bound_cidrs"],
         r#"{"token_bound_cidrs":[]}"#,
-        "From which networks a role's tokens can be used.",
+        "The networks from which a role's tokens can be used.",
     ),
     part(
         "/approle/role/{name}/bind-secret-id",
         &[BIND_SECRET_ID],
         r#"{"bind_secret_id":true}"#,
-        "Whether a secret-id has to be presented.",
+        "Whether a login needs a secret ID.",
     ),
     part(
         "/approle/role/{name}/secret-id-num-uses",
         &[NUM_USES],
         r#"{"secret_id_num_uses":0}"#,
-        "How often a secret-id can be used.",
+        "How many logins a secret ID allows.",
     ),
     part(
         "/approle/role/{name}/secret-id-ttl",
         &[TTL],
         r#"{"secret_id_ttl":0}"#,
-        "How long a secret-id lives.",
+        "The TTL of a role's secret IDs.",
     ),
     part(
         "/approle/role/{name}/period",
         &["token_period", "period"],
         r#"{"token_period":0}"#,
-        "How long a role's tokens live after each renewal, for ever.",
+        "The period of a role's tokens: their TTL after each renewal, with no maximum.",
     ),
     part(
         "/approle/role/{name}/token-num-uses",
         &["token_num_uses"],
         r#"{"token_num_uses":0}"#,
-        "How often a role's tokens can be used.",
+        "How many requests a role's tokens can make.",
     ),
     part(
         "/approle/role/{name}/token-ttl",
         &["token_ttl"],
         r#"{"token_ttl":0}"#,
-        "How long a role's tokens live.",
+        "The TTL of a role's tokens.",
     ),
     part(
         "/approle/role/{name}/token-max-ttl",
         &["token_max_ttl"],
         r#"{"token_max_ttl":0}"#,
-        "How long a role's tokens live at most.",
+        "The maximum TTL of a role's tokens.",
     ),
 ];
 

@@ -31,13 +31,13 @@ use std::{collections::BTreeMap, sync::Arc};
 
 pub(super) fn routes() -> Vec<(&'static str, At)> {
     use Action::{Delete, Info, List, Put};
-    let all = || At::new("The names of all roles.").list(List, records::list::<Role>);
+    let all = || At::new("Lists the roles.").list(List, records::list::<Role>);
     let mut routes = vec![
         ("/approle/role", all()),
         ("/approle/role/", all()),
         (
             "/approle/role/{name}",
-            At::new("A role, as which programs log in.")
+            At::new("An AppRole role, with which applications log in.")
                 .read(Info, read)
                 .write(Put, write)
                 .delete(Delete, delete)
@@ -46,14 +46,17 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
         ),
         (
             "/approle/role/{name}/role-id",
-            At::new("By which programs name the role.")
+            At::new("The role's role ID.")
                 .read(Info, read_id)
                 .write(Put, write_id)
-                .fields(&[field(ROLE_ID, Kind::Text, "The new id.")]),
+                .fields(&[field(ROLE_ID, Kind::Text, "The new role ID.")]),
         ),
         (
             "/approle/role/{name}/local-secret-ids",
-            At::new("Whether secret-ids stay in this cluster, as all do.").read(Info, read_local),
+            At::new(
+                "Whether secret IDs are local to this cluster. They are never replicated to another one.",
+            )
+            .read(Info, read_local),
         ),
     ];
     let of_part = |part: &RoleSetting| {

@@ -48,27 +48,27 @@ pub(super) const FIELDS: [Field; 6] = [
     field(
         METADATA,
         Kind::Text,
-        "Pairs that its tokens get too: a JSON object in a text.",
+        "Metadata that is copied to its tokens: a JSON object in a string.",
     ),
     field(
         CIDR_LIST,
         Kind::Texts,
-        "From which networks one can log in with it.",
+        "The networks from which the secret ID can log in.",
     ),
     field(
         TOKEN_BOUND_CIDRS,
         Kind::Texts,
-        "From which networks its tokens can be used.",
+        "The networks from which its tokens can be used.",
     ),
     field(
         NUM_USES,
         Kind::Integer,
-        "How often it can be used: no more than the role says.",
+        "How many logins it allows; at most the role's `secret_id_num_uses`.",
     ),
     field(
         TTL,
         Kind::Duration,
-        "How long it lives: no longer than the role says.",
+        "Its TTL; at most the role's `secret_id_ttl`.",
     ),
 ];
 
@@ -118,7 +118,7 @@ impl SecretIdRequest {
             ),
         ] {
             if !networks::are_within(networks, whole) {
-                let reason = "it must lie within the networks that the role is bound to";
+                let reason = "it must be within the networks that the role is bound to";
                 return Err(Refusal::field(name, reason));
             }
         }
@@ -160,7 +160,7 @@ fn metadata(text: &str) -> Result<BTreeMap<String, String>, Refusal> {
         }
     };
     match pairs {
-        None => wrong("it must be an object of texts, itself in a text"),
+        None => wrong("it must be a string that contains a JSON object of strings, or key=value pairs"),
         Some(pairs)
             if pairs
                 .iter()

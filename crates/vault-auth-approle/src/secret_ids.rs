@@ -34,7 +34,7 @@ use zeroize::Zeroizing;
 pub(super) fn routes() -> Vec<(&'static str, At)> {
     use Action::{Grant, Info, List, Revoke};
     let all = || {
-        At::new("Makes a secret-id; LIST: the accessors of all.")
+        At::new("Generates a secret ID. A list returns the accessors of all secret IDs.")
             .list(List, list)
             .write(Grant, make)
             .fields(&secret_id::FIELDS)
@@ -44,32 +44,32 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
         ("/approle/role/{name}/secret-id/", all()),
         (
             "/approle/role/{name}/custom-secret-id",
-            At::new("Makes a secret-id of somebody's choice.")
+            At::new("Registers a secret ID that the caller chose.")
                 .write(Grant, make_chosen)
                 .fields(&chosen_fields()),
         ),
         (
             "/approle/role/{name}/secret-id/lookup",
-            At::new("What is said of a secret-id.")
+            At::new("Looks up a secret ID.")
                 .write(Info, look)
                 .fields(&[SECRET_ID]),
         ),
         (
             "/approle/role/{name}/secret-id/destroy",
-            At::new("Ends a secret-id. The tokens that it gave live on.")
+            At::new("Destroys a secret ID. Tokens that were issued with it remain valid.")
                 .write(Revoke, destroy)
                 .delete(Revoke, destroy)
                 .fields(&[SECRET_ID]),
         ),
         (
             "/approle/role/{name}/secret-id-accessor/lookup",
-            At::new("What is said of a secret-id that is known by its accessor.")
+            At::new("Looks up a secret ID by its accessor.")
                 .write(Info, look_by_accessor)
                 .fields(&[ACCESSOR]),
         ),
         (
             "/approle/role/{name}/secret-id-accessor/destroy",
-            At::new("Ends a secret-id that is known by its accessor.")
+            At::new("Destroys a secret ID by its accessor.")
                 .write(Revoke, destroy_by_accessor)
                 .delete(Revoke, destroy_by_accessor)
                 .fields(&[ACCESSOR]),
@@ -77,7 +77,7 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
     ]
 }
 
-const SECRET_ID: Field = field("secret_id", Kind::Text, "The secret-id.");
+const SECRET_ID: Field = field("secret_id", Kind::Text, "The secret ID.");
 const ACCESSOR: Field = field("secret_id_accessor", Kind::Text, "Its accessor.");
 
 fn chosen_fields() -> Vec<Field> {
@@ -160,7 +160,7 @@ async fn grant(
     let granted = match granting.await {
         Err(OperationError::AlreadyExists) => {
             return Err(invalid(
-                "the secret-id is already registered, or was until a minute ago",
+                "the secret ID is already registered, or was valid until less than a minute ago",
             ));
         }
         granted => granted?,

@@ -36,7 +36,7 @@ impl Certificate {
     /// # Errors
     /// The certificate is malformed, or has more than one common name.
     pub(super) fn read(der: &[u8]) -> Result<Self, &'static str> {
-        const UNREADABLE: &str = "the client certificate cannot be read";
+        const UNREADABLE: &str = "the client certificate cannot be parsed";
         let (_, read) = X509Certificate::from_der(der).map_err(|_| UNREADABLE)?;
         let subject = read.subject();
         let mut common_names = texts(subject.iter_common_name()).ok_or(UNREADABLE)?;
@@ -101,9 +101,10 @@ impl Certificate {
         let mut others = others
             .into_iter()
             .filter_map(|(kind, names)| Some(format!("{kind}{}", names.first()?)));
-        others
-            .next()
-            .ok_or("missing name in alias: the client certificate has neither a common name nor another")
+        others.next().ok_or(
+            "missing name in alias: the client certificate has no common name and no subject \
+             alternative name",
+        )
     }
 
     /// The token metadata for a login with this role, including the extensions with these OIDs.

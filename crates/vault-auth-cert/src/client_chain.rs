@@ -12,8 +12,10 @@ use rustls_pki_types::CertificateDer;
 use std::{convert::Infallible, sync::Arc};
 use tokio::time::Instant;
 
-const NO_CERTIFICATE: &str = "no client certificate found: the connection showed none. A client that chooses by the authorities \
-                          which a node names (Java's, a browser) needs `tls.api_asks_for_any_certificate` there";
+const NO_CERTIFICATE: &str = "\
+    no client certificate found: the client presented none. A client that selects its certificate by the \
+    CAs that the server lists, such as Java or a browser, needs `tls.api_asks_for_any_certificate` on \
+    the node";
 
 /// Extracts the certificate chain of a request's connection.
 pub(super) struct ClientChain(pub(super) Arc<ConnectionIdentity>);
@@ -36,7 +38,7 @@ impl ClientChain {
     /// The client's own certificate.
     pub(super) fn own(&self) -> Result<&CertificateDer<'static>, Refusal> {
         if self.chain().len() > CHAIN_MAX {
-            let reason = format!("the client shows more than {CHAIN_MAX} certificates");
+            let reason = format!("the client presented more than {CHAIN_MAX} certificates");
             return Err(invalid(reason));
         }
         self.chain().first().ok_or_else(|| invalid(NO_CERTIFICATE))

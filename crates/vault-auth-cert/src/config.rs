@@ -25,7 +25,7 @@ use tokio::time::Instant;
 use zeroize::Zeroizing;
 
 pub(super) fn route() -> (&'static str, At) {
-    let at = At::new("What holds for all logins by certificate there.")
+    let at = At::new("The settings for all certificate logins at this mount.")
         .read(Action::Info, read)
         .write(Action::Configure, write)
         .fields(&SETTINGS.fields());

@@ -40,8 +40,8 @@ use x509_parser::{
 use zeroize::Zeroizing;
 
 pub(super) fn routes() -> Vec<(&'static str, At)> {
-    let of_all = || At::new("The names of all revocation lists.").list(Action::List, list);
-    let of_one = At::new("A list of certificates by which nobody logs in any more.")
+    let of_all = || At::new("Lists the certificate revocation lists.").list(Action::List, list);
+    let of_one = At::new("A certificate revocation list (CRL). The certificates in it cannot log in.")
         .read(Action::Info, read)
         .write(Action::Put, write)
         .delete(Action::Delete, delete)
@@ -56,11 +56,11 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
 const CRL: &str = "crl";
 const URL: &str = "url";
 const FIELDS: [Field; 2] = [
-    field(CRL, Kind::Text, "The list, by PEM."),
+    field(CRL, Kind::Text, "The CRL in PEM."),
     field(
         URL,
         Kind::Text,
-        "Not supported: nodes fetch no lists. Give the list itself.",
+        "Not supported: nodes do not fetch CRLs. Upload the CRL in `crl`.",
     )
     .rejected_by_handler(),
 ];
@@ -128,12 +128,12 @@ impl List {
         let read = read.map_err(|error| format!("failed to parse CRL: {error}"))?;
         let [(_, encoded)] = &*read else {
             return Err(format!(
-                "failed to parse CRL: there are {} by PEM, not one",
+                "failed to parse CRL: expected one CRL in PEM, found {}",
                 read.len()
             ));
         };
         let (_, list) = CertificateRevocationList::from_der(encoded)
-            .map_err(|_| "failed to parse CRL: it is damaged".to_owned())?;
+            .map_err(|_| "failed to parse CRL: it is malformed".to_owned())?;
         let is_partial = list.extensions().iter().any(|extension| {
             let is_indirect = matches!(
                 extension.parsed_extension(),
@@ -142,8 +142,7 @@ impl List {
             is_indirect || extension.oid.to_id_string() == DELTA
         });
         if is_partial {
-            let reason = "it says only what changed, or is about other authorities' certificates; give the whole list of the \
-                          authority itself";
+            let reason = "delta CRLs and indirect CRLs are not supported; upload the CA's own complete CRL";
             return Err(reason.to_owned());
         }
         let revoked = list.iter_revoked_certificates();
@@ -186,8 +185,9 @@ async fn write(call: Call, name: Rest, body: Body) -> Result<Answer, Refusal> {
     let new = match (supplied(CRL)?, supplied(URL)?) {
         (Some(list), _) => List::read(&list).map_err(|reason| Refusal::field(CRL, reason))?,
         (None, Some(_)) => {
-            let reason =
-                "nodes fetch no lists; give the list itself (`crl`), and again whenever there is a new one";
+            let reason = "\
+                nodes do not fetch CRLs; upload the CRL in `crl`, and again whenever the CA publishes a \
+                new one";
             return Err(Refusal::field(URL, reason));
         }
         (None, None) => return Err(invalid("one of 'crl' or 'url' must be provided")),
@@ -195,7 +195,7 @@ async fn write(call: Call, name: Rest, body: Body) -> Result<Answer, Refusal> {
     change(&call, |lists| {
         lists.0.insert(name.clone(), new.clone());
         if lists.write().len() > BYTES_MAX {
-            let reason = format!("the lists of this mount would have more than {BYTES_MAX} bytes");
+            let reason = format!("the CRLs of this mount would have more than {BYTES_MAX} bytes");
             return Err(Refusal::field(CRL, reason));
         }
         Ok(())

@@ -27,12 +27,12 @@ use std::{collections::BTreeMap, sync::Arc};
 use tokio::time::Instant;
 
 pub(super) fn route() -> (&'static str, At) {
-    let at = At::new("Gives a token to whoever shows a certificate for which a role speaks.")
+    let at = At::new("Logs in with a TLS client certificate that a role trusts.")
         .write(Action::Login, login)
         .fields(&[field(
             "name",
             Kind::Text,
-            "As which role; else as the first that lets them in.",
+            "The role to log in with. Default: the first role that accepts the certificate.",
         )])
         .with_options(RouteOptions::LOGIN);
     ("/cert/login", at)
@@ -152,7 +152,7 @@ impl Attempt<'_> {
         let tried = registry.page(home, accessor, None, TRIED_MAX, judge, self.deadline);
         let tried = tried.await.map_err(OperationError::from)?;
         if tried.has_more {
-            let reason = format!("there are more than {TRIED_MAX} roles; say as which to log in (`name`)");
+            let reason = format!("the mount has more than {TRIED_MAX} roles; specify the role in `name`");
             return Err(invalid(reason));
         }
         let (mut first, mut why) = (None, CertificateRejection::untrusted());

@@ -221,7 +221,7 @@ pub(super) enum CertificateRejection {
 
 impl CertificateRejection {
     pub(super) fn untrusted() -> Self {
-        Self::Certificate("no role speaks for it".to_owned())
+        Self::Certificate("no role trusts it".to_owned())
     }
 
     pub(super) fn revoked() -> Self {
@@ -292,7 +292,8 @@ impl Role {
                     return Err(wrong(reason.to_owned()));
                 }
                 Err(CertificateError::Expired | CertificateError::NotValidYet) => {
-                    let warning = "a certificate has expired or is not valid yet: nobody logs in by it now";
+                    let warning =
+                        "a certificate has expired or is not valid yet, so it allows no logins at present";
                     warnings.push(warning.to_owned());
                 }
                 _ => {}
@@ -315,10 +316,10 @@ impl Role {
         let read: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(self.certificate.as_bytes()).collect();
         let mut certificates = read.map_err(|error| format!("failed to parse certificate: {error}"))?;
         if certificates.is_empty() {
-            return Err("failed to parse certificate: there is none by PEM".to_owned());
+            return Err("failed to parse certificate: no PEM certificate found".to_owned());
         }
         if certificates.len() > CERTIFICATES_MAX {
-            return Err(format!("there are more than {CERTIFICATES_MAX}"));
+            return Err(format!("it has more than {CERTIFICATES_MAX} certificates"));
         }
         if !is_authority(&certificates[0]) {
             certificates.truncate(1);
@@ -377,7 +378,7 @@ impl Constraints {
         let is_number = |text: &str| text.split('.').all(|part| part.parse::<u64>().is_ok());
         let mut required = self.required_extensions.iter().map(|text| text.split_once(':'));
         if !required.all(|required| required.is_some_and(|(number, _)| is_number(number))) {
-            let reason = "each must be an extension's number, a colon and what it says: 1.2.3.4:text";
+            let reason = "each entry must be an OID, a colon and a pattern, like 1.2.3.4:text";
             return Err(Refusal::field(REQUIRED, reason));
         }
         if !self
@@ -387,7 +388,7 @@ impl Constraints {
         {
             return Err(Refusal::field(
                 METADATA,
-                "each must be an extension's number, like 1.2.3.4",
+                "each entry must be an OID, like 1.2.3.4",
             ));
         }
         Ok(())

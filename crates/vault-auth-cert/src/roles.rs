@@ -24,8 +24,8 @@ use rustls_pki_types::CertificateDer;
 
 pub(super) fn routes() -> Vec<(&'static str, At)> {
     use Action::{Delete, Info, List, Put};
-    let of_all = || At::new("The names of all roles.").list(List, records::list::<Role>);
-    let of_one = At::new("A role, as which somebody logs in by a certificate.")
+    let of_all = || At::new("Lists the roles.").list(List, records::list::<Role>);
+    let of_one = At::new("A role for logins with a client certificate.")
         .read(Info, read)
         .write(Put, write)
         .delete(Delete, delete)

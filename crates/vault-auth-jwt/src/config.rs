@@ -28,7 +28,7 @@ use tokio::time::Instant;
 use zeroize::{Zeroize, ZeroizeOnDrop, Zeroizing};
 
 pub(super) fn route() -> (&'static str, At) {
-    let at = At::new("Whose JWTs count.")
+    let at = At::new("The keys or the provider that JWTs are verified with.")
         .read(Action::Info, read)
         .write(Action::Configure, write)
         .fields(&SETTINGS.fields());
@@ -364,14 +364,12 @@ impl Config {
             ));
         }
         if !matches!(&*self.response_mode, "" | "query") {
-            let reason = "people come back by 'query' here; 'form_post' is for a web UI, which there is not";
+            let reason =
+                "only 'query' is supported; 'form_post' is for a web UI, which Conclave does not have";
             return Err(Refusal::field("oidc_response_mode", reason));
         }
         if self.response_types.iter().any(|kind| kind != "code") {
-            return Err(Refusal::field(
-                "oidc_response_types",
-                "only 'code' is allowed here",
-            ));
+            return Err(Refusal::field("oidc_response_types", "only 'code' is supported"));
         }
         if !self.jwks_pairs.is_empty() && !self.jwks_ca_pem.is_empty() {
             return Err(Refusal::field(JWKS_PAIRS, "it cannot be used with 'jwks_ca_pem'"));
@@ -417,7 +415,8 @@ impl Config {
     /// Warnings about an insecure configuration.
     fn warnings(&self) -> Vec<String> {
         let is_safe = self.providers().iter().all(Published::is_encrypted);
-        let warning = "the provider is asked without TLS: whoever sits between can log in as anybody";
+        let warning =
+            "the provider is contacted without TLS: an attacker on the network can log in as any user";
         (!is_safe).then(|| warning.to_owned()).into_iter().collect()
     }
 }

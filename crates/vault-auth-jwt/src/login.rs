@@ -20,14 +20,14 @@ use std::{collections::BTreeMap, sync::Arc};
 use tokio::time::Instant;
 
 pub(super) fn route() -> (&'static str, At) {
-    let at = At::new("Gives a token to whoever has a JWT that counts.")
+    let at = At::new("Logs in with a JWT.")
         .write(Action::Login, login)
         .fields(&[
             field("jwt", Kind::Text, "The JWT."),
             field(
                 "role",
                 Kind::Text,
-                "As which role; else as the mount's default one.",
+                "The role to log in with. Default: the mount's `default_role`.",
             ),
             field(
                 "distributed_claim_access_token",
@@ -139,6 +139,7 @@ async fn verified(
 /// authenticated.
 pub(super) fn provider_error() -> Refusal {
     Refusal::Provider(
-        "the identity provider cannot be asked now, or gives no answer that can be used".to_owned(),
+        "the identity provider is unreachable or returned an unusable response; see the node's log"
+            .to_owned(),
     )
 }

@@ -327,7 +327,7 @@ mod tests {
         assert!(role.comparison() == Comparison::Same);
         assert!(
             updated(&mut role, json!({})).is_err(),
-            "as for OIDC it lacks where to go back to"
+            "an OIDC role needs redirect URIs"
         );
         let written = role.write();
         assert!(Role::read(&written).unwrap() == role);

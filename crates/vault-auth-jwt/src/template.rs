@@ -17,7 +17,8 @@ enum Part<'a> {
 /// A policy name is not a valid template.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error(
-    "failed to parse template policy: between {{{{ and }}}} stands the name of a claim after a point, and nothing else"
+    "failed to parse template policy: {{{{ and }}}} must enclose only a dot and a claim name, like \
+     {{{{.team}}}}"
 )]
 pub(super) struct TemplateError;
 

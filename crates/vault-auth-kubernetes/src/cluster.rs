@@ -65,7 +65,7 @@ pub(super) async fn labels(
     let Some(reviewer) = &api_server.reviewer else {
         tracing::warn!(
             target: LOG_TARGET,
-            "a role selects namespaces by labels, and its mount has no token_reviewer_jwt to ask for them"
+            "cannot read namespace labels for a role's selector: the mount has no token_reviewer_jwt"
         );
         return Ok(None);
     };
@@ -107,7 +107,11 @@ pub(super) async fn annotations(
 fn is_refused(answer: &Answered) -> bool {
     let is_refused = matches!(answer.status, StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN);
     if is_refused {
-        tracing::warn!(target: LOG_TARGET, status = %answer.status, "a Kubernetes cluster does not let us ask about a service account");
+        tracing::warn!(
+            target: LOG_TARGET,
+            status = %answer.status,
+            "the Kubernetes API server denied a request; check the permissions of the reviewer token"
+        );
     }
     is_refused
 }

@@ -31,7 +31,7 @@ use tokio::time::Instant;
 use zeroize::{Zeroize, ZeroizeOnDrop, Zeroizing};
 
 pub(super) fn route() -> (&'static str, At) {
-    let at = At::new("Which cluster the service accounts are of.")
+    let at = At::new("The Kubernetes cluster whose service accounts can log in.")
         .read(Action::Info, read)
         .write(Action::Configure, write)
         .fields(&SETTINGS.fields());
@@ -302,7 +302,9 @@ async fn write(call: Call, body: Body) -> Result<Answer, Refusal> {
         .await?;
     warnings.extend(fields.warnings(&SETTINGS.fields()));
     if config.host.starts_with("http://") {
-        let warning = "the cluster is asked without TLS: whoever sits between can log in as anybody";
+        let warning = "\
+            the Kubernetes API server is contacted without TLS: an attacker on the network can log in as \
+            any service account";
         warnings.push(warning.to_owned());
     }
     Ok(envelope::done(&call.caller, &warnings))

@@ -27,11 +27,11 @@ use tokio::time::Instant;
 const LOG_TARGET: &str = "conclave::api::vault::logins::kubernetes::login";
 
 pub(super) fn route() -> (&'static str, At) {
-    let at = At::new("Gives a token to whoever has the JWT of a service account.")
+    let at = At::new("Logs in with the JWT of a Kubernetes service account.")
         .write(Action::Login, login)
         .fields(&[
             field("jwt", Kind::Text, "The JWT."),
-            field("role", Kind::Text, "As which role."),
+            field("role", Kind::Text, "The role to log in with."),
         ])
         .with_options(RouteOptions::LOGIN);
     ("/kubernetes/login", at)
@@ -131,7 +131,7 @@ async fn account(
     let api_server = config.api_server(&PodFiles::STANDARD)?;
     let claims = claims(config, role, jwt, api_server.is_some())?;
     let account = Account::of(&claims);
-    let mut account = account.ok_or_else(|| forbidden("the token is no service account's"))?;
+    let mut account = account.ok_or_else(|| forbidden("the JWT is not a service account token"))?;
     if !role.is_for(&account) {
         return Err(forbidden("service account name not authorized"));
     }
@@ -230,8 +230,9 @@ fn forbidden(why: &str) -> Refusal {
 }
 
 fn api_server_error(error: ProviderError) -> Refusal {
-    tracing::warn!(target: LOG_TARGET, %error, "a Kubernetes cluster could not be asked about a service account");
+    tracing::warn!(target: LOG_TARGET, %error, "a request to the Kubernetes API server failed");
     Refusal::Provider(
-        "the Kubernetes cluster cannot be asked now, or gives no answer that can be used".to_owned(),
+        "the Kubernetes cluster is unreachable or returned an unusable response; see the node's log"
+            .to_owned(),
     )
 }

@@ -36,7 +36,7 @@ fn routes() -> Vec<(&'static str, At)> {
     let mut routes = users::routes();
     routes.push((
         "/userpass/login/{name}",
-        At::new("Gives a token to whoever knows a user's password.")
+        At::new("Logs in with a user name and password.")
             .write(Action::Login, login)
             .fields(&[field("password", Kind::Text, "The user's password.")])
             .with_options(RouteOptions::LOGIN),

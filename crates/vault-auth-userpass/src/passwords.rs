@@ -63,7 +63,7 @@ impl PasswordHash {
         }
         let (least, most) = ACCEPTED_COSTS.into_inner();
         let reason = format!(
-            "a bcrypt cost of {} is not from {least} to {most}",
+            "the bcrypt cost is {}, but must be from {least} to {most}",
             parts.get_cost()
         );
         Err(wrong(reason))

@@ -20,13 +20,13 @@ use zeroize::Zeroizing;
 
 pub(super) fn routes() -> Vec<(&'static str, At)> {
     use Action::{Delete, Info, List, Put};
-    let all = || At::new("The names of all users.").list(List, records::list::<User>);
+    let all = || At::new("Lists the users.").list(List, records::list::<User>);
     vec![
         ("/userpass/users", all()),
         ("/userpass/users/", all()),
         (
             "/userpass/users/{name}",
-            At::new("A user, who logs in by a password.")
+            At::new("A user who logs in with a password.")
                 .read(Info, read)
                 .write(Put, write)
                 .delete(Delete, delete)
@@ -35,7 +35,7 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
         ),
         (
             "/userpass/users/{name}/password",
-            At::new("Gives a user another password.")
+            At::new("Changes a user's password.")
                 .write(Put, write_password)
                 .fields(&[PASSWORD, PASSWORD_HASH]),
         ),
@@ -44,8 +44,8 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
             At::new("Replaces the policies of a user's tokens.")
                 .write(Put, write_policies)
                 .fields(&[
-                    field("token_policies", Kind::Texts, "Their names."),
-                    field("policies", Kind::Texts, "The former name of that."),
+                    field("token_policies", Kind::Texts, "The names of the policies."),
+                    field("policies", Kind::Texts, "Deprecated name of `token_policies`."),
                 ]),
         ),
     ]
@@ -55,7 +55,7 @@ const PASSWORD: Field = field("password", Kind::Text, "The user's password.");
 const PASSWORD_HASH: Field = field(
     "password_hash",
     Kind::Text,
-    "The bcrypt hash of it, in its place.",
+    "The bcrypt hash of the password, instead of `password`.",
 );
 /// The deprecated token field names that userpass accepts.
 const DEPRECATED_FIELDS: [DeprecatedField; 4] = [

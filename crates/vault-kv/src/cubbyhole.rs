@@ -34,7 +34,7 @@ pub static BACKEND: Backend = Backend {
 fn routes() -> Vec<(&'static str, At)> {
     use Action::{Grant, List, Redeem, Revoke};
     let all = || {
-        At::new("What lies in the cubbyhole of the token that is presented.")
+        At::new("Lists the cubbyhole of the caller's token.")
             .list(List, list)
             .scan(List, scan)
     };
@@ -43,7 +43,7 @@ fn routes() -> Vec<(&'static str, At)> {
         ("/cubbyhole/", all()),
         (
             "/cubbyhole/{*path}",
-            At::new("An object that only the holder of this token reads, and that goes with it.")
+            At::new("A secret that only the caller's token can read. It is deleted with the token.")
                 .read(Redeem, read)
                 .list(List, list)
                 .scan(List, scan)
@@ -94,7 +94,9 @@ async fn write(call: Call, headers: HeaderMap, body: Body) -> Result<Answer, Ref
         .as_ref()
         .is_some_and(|token| is_deepest(token.depth))
     {
-        return Err(invalid("this token hangs on too many others to have a cubbyhole"));
+        return Err(invalid(
+            "this token has too many ancestors to have a cubbyhole; use an orphan token",
+        ));
     }
     let entry = Entry {
         object: written(&body)?,

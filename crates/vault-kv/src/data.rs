@@ -212,7 +212,7 @@ mod tests {
         for broken in ["{", "[1]", r#"{"data":{"a":1,"a":2}}"#, r#"{"data":{}} {}"#] {
             assert!(matches!(read(broken), Err(Refusal::Json(_))), "{broken}");
         }
-        let request = read(r#"{"data":{"a" : 1.0},"ttl":1}"#).expect("a request");
+        let request = read(r#"{"data":{"a" : 1.0},"ttl":1}"#).expect("the request is valid");
         assert_eq!(request.data.as_str(), r#"{"a":1.0}"#);
         assert_eq!(request.warnings.len(), 1);
     }

@@ -83,7 +83,7 @@ const SECRETS: [&str; 7] = [
 fn v1_routes() -> Vec<(&'static str, At)> {
     use Action::{Delete, Get, List, Put};
     let all = || {
-        At::new("Which secrets there are.")
+        At::new("Lists the secrets.")
             .read(Get, v1::nothing)
             .list(List, listing::folder)
             .scan(List, listing::all)
@@ -93,7 +93,7 @@ fn v1_routes() -> Vec<(&'static str, At)> {
         ("/kv1/", all()),
         (
             "/kv1/{*path}",
-            At::new("A secret: any object. A write replaces the former one, which is destroyed.")
+            At::new("A secret: any JSON object. A write destroys the previous value.")
                 .read(Get, v1::read)
                 .list(List, listing::folder)
                 .scan(List, listing::all)
@@ -113,9 +113,9 @@ fn v2_routes() -> Vec<(&'static str, At)> {
             .scan(List, listing::all)
             .fields(&[EXCLUDE_DELETED])
     };
-    let which = "Which secrets there are.";
+    let which = "Lists the secrets.";
     let all_in_detail = || {
-        At::new("Which secrets there are, and what is said of each.")
+        At::new("Lists the secrets with their metadata.")
             .list(Info, listing::folder_in_detail)
             .scan(Info, listing::all_in_detail)
             .fields(&[EXCLUDE_DELETED])
@@ -123,7 +123,7 @@ fn v2_routes() -> Vec<(&'static str, At)> {
     vec![
         (
             "/kv2/data/{*path}",
-            At::new("A secret's value: an object. Each write makes a version.")
+            At::new("A secret's value: a JSON object. Each write creates a version.")
                 .read(Get, data::read)
                 .write(Put, data::write)
                 .patch(Put, data::patch)
@@ -134,11 +134,13 @@ fn v2_routes() -> Vec<(&'static str, At)> {
         ),
         (
             "/kv2/subkeys/{*path}",
-            At::new("Which fields a secret's value has, without what is in them.").read(Get, subkeys::read).fields(&SUBKEYS),
+            At::new("The keys of a secret's value, without their values.")
+                .read(Get, subkeys::read)
+                .fields(&SUBKEYS),
         ),
         (
             "/kv2/delete/{*path}",
-            At::new("Deletes versions, until they are undeleted.")
+            At::new("Soft-deletes versions. They can be undeleted.")
                 .write(DeleteVersion, versions::delete)
                 .fields(&VERSIONS),
         ),
@@ -150,7 +152,7 @@ fn v2_routes() -> Vec<(&'static str, At)> {
         ),
         (
             "/kv2/destroy/{*path}",
-            At::new("Destroys versions for good.")
+            At::new("Destroys versions permanently.")
                 .write(DeleteVersion, versions::destroy)
                 .fields(&VERSIONS),
         ),
@@ -161,7 +163,7 @@ fn v2_routes() -> Vec<(&'static str, At)> {
         ("/kv2/metadata/", all(At::new(which).read(Info, v1::nothing))),
         (
             "/kv2/metadata/{*path}",
-            At::new("What is said of a secret and its versions, and the rules for them. Deleting it destroys all versions.")
+            At::new("A secret's metadata, settings and versions. Deleting it destroys all versions.")
                 .read(Info, metadata::read)
                 .list(List, listing::folder)
                 .scan(List, listing::all)
@@ -176,16 +178,20 @@ fn v2_routes() -> Vec<(&'static str, At)> {
         ("/kv2/detailed-metadata/{*path}", all_in_detail()),
         (
             "/kv2/config",
-            At::new("Rules for all secrets of the store.")
+            At::new("The settings for all secrets of the mount.")
                 .read(Info, store_config::read)
                 .write(Configure, store_config::write)
                 .fields(&store_config::SETTINGS.fields()),
         ),
         (
             "/kv2/{*path}",
-            At::anything("Nothing: paths of version 1 of this API are no paths here.", Info, v1_path_hint::elsewhere)
-                .write(Info, v1_path_hint::written)
-                .with_options(RouteOptions::UNAUDITED),
+            At::anything(
+                "Not supported: KV v1 paths do not exist on a KV v2 mount.",
+                Info,
+                v1_path_hint::elsewhere,
+            )
+            .write(Info, v1_path_hint::written)
+            .with_options(RouteOptions::UNAUDITED),
         ),
     ]
 }

@@ -117,7 +117,8 @@ async fn infos(
 ) -> Result<Vec<Info>, Refusal> {
     if keys.len() > INFOS_MAX {
         return Err(invalid(format!(
-            "{} keys lie there, and details are given of {INFOS_MAX} at once: ask with `limit`, and go on with `after`",
+            "the list has {} keys, but a detailed list returns at most {INFOS_MAX}: paginate with \
+             `limit` and `after`",
             keys.len()
         )));
     }

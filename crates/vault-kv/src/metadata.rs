@@ -118,7 +118,8 @@ async fn configure(
         // The change is already committed, so a failure here only loses a warning.
         if store.await.is_ok_and(|store| store.check_and_set_required) {
             warnings.push(
-                "\"cas_required\" is false here, but the store's `config` requires it for all secrets"
+                "\"cas_required\" is false for this secret, but the mount's `config` requires it for \
+                 all secrets"
                     .to_owned(),
             );
         }
@@ -139,7 +140,7 @@ fn preserve_policy_keys(
         .find(|(key, value)| decides(key) && was(key) != Some(*value))
     {
         let reason = format!(
-            "{CUSTOM_METADATA}: {key:?} decides here who may do what: only the CRUD secrets API sets it"
+            "{CUSTOM_METADATA}: {key:?} is used for authorization, so only the CRUD secrets API can set it"
         );
         return Err(OperationError::Invalid(reason));
     }
@@ -159,17 +160,17 @@ pub(super) const FIELDS: [Field; 8] = [
     field(
         CUSTOM_METADATA,
         Kind::Pairs,
-        "Pairs of texts of the caller's own.",
+        "Key-value pairs of strings, for the caller's own use.",
     ),
     field(
         METADATA_CAS,
         Kind::Integer,
-        "How often the metadata has to have been changed so far: else nothing is.",
+        "The expected `current_metadata_version`. If it differs, nothing is changed.",
     ),
     field(
         METADATA_CAS_REQUIRED,
         Kind::Flag,
-        "Whether each change of the metadata has to say that.",
+        "Whether each change of the metadata needs `metadata_cas`.",
     ),
 ];
 
@@ -361,7 +362,10 @@ mod tests {
     use conclave_types::name::FullName;
 
     fn wanted(body: &str, custom: CustomMetadataMode) -> Result<MetadataRequest, Refusal> {
-        MetadataRequest::read(&Fields::read(body.as_bytes()).expect("an object"), custom)
+        MetadataRequest::read(
+            &Fields::read(body.as_bytes()).expect("the body is a JSON object"),
+            custom,
+        )
     }
 
     #[test]

@@ -33,7 +33,7 @@ pub(super) const DATA: [Field; 4] = [
     field(
         "options",
         Kind::Object,
-        "Perhaps `cas`: the version that has to be current, or 0 for none.",
+        "Optionally `cas`: the expected current version, or 0 if the secret must not exist.",
     ),
 ];
 

@@ -13,17 +13,17 @@ pub(super) const FIELDS: [Field; 3] = [
     field(
         MAX_VERSIONS,
         Kind::Integer,
-        "How many versions are kept; 0 for nothing said.",
+        "How many versions are retained; 0 means unset.",
     ),
     field(
         CAS_REQUIRED,
         Kind::Flag,
-        "Whether each write has to say which version it follows.",
+        "Whether each write needs the `cas` option.",
     ),
     field(
         DELETE_VERSION_AFTER,
         Kind::Duration,
-        "After how long a version is deleted; 0 for never.",
+        "How long after its creation a version is deleted; 0 means never.",
     ),
 ];
 
@@ -103,7 +103,7 @@ mod tests {
     #[test]
     fn rules_are_read_and_bounded() {
         let read = |body: &str| {
-            let fields = Fields::read(body.as_bytes()).expect("an object");
+            let fields = Fields::read(body.as_bytes()).expect("the body is a JSON object");
             VersioningRequest::read(&fields)
         };
         let all = r#"{"max_versions":3,"cas_required":true,"delete_version_after":"90s"}"#;

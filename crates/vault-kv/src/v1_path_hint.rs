@@ -12,7 +12,8 @@ pub(super) async fn elsewhere(call: Call) -> Answer {
     }
     // Clients match the first sentence, and then retry below `data/`.
     let supplied = format!(
-        "Invalid path for a versioned K/V secrets engine. Values lie below {}data/; `vault kv` finds them by itself.",
+        "Invalid path for a versioned K/V secrets engine. Values are below {}data/; `vault kv` adds \
+         that automatically.",
         call.address.mount_path()
     );
     envelope::not_found_with_warning(&call.caller, supplied)

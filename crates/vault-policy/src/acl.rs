@@ -841,7 +841,7 @@ mod tests {
     }
 
     #[test]
-    #[ignore = "it measures, and asks for a quiet machine"]
+    #[ignore = "a benchmark; run it on an idle machine"]
     fn a_million_decisions_a_second() {
         let mut team = String::new();
         for number in 0..100 {

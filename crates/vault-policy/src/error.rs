@@ -34,8 +34,7 @@ impl Fault {
         let line_at = before.rfind('\n').map_or(0, |end| end + 1);
         let line = text[line_at..].lines().next().unwrap_or_default();
         let reason = if line.contains(is_typographic_quote) {
-            let hint =
-                "this line has typographic quotation marks, but text stands between straight ones (\")";
+            let hint = "this line has typographic quotation marks, but strings need straight ones (\")";
             format!("{}; {hint}", self.reason).into()
         } else {
             self.reason

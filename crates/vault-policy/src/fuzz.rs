@@ -42,11 +42,11 @@ fn policies() {
             }
             Err(PolicyError::At { line, column, reason }) => {
                 let text = super::plain(&text);
-                let place = text.split('\n').nth(line - 1).expect("there is such a line");
+                let place = text.split('\n').nth(line - 1).expect("the reported line exists");
                 assert!((1..=place.chars().count() + 1).contains(&column));
                 assert!(!reason.contains(HIDDEN), "{reason}");
             }
-            Err(PolicyError::TooLong { .. }) => panic!("it is short"),
+            Err(PolicyError::TooLong { .. }) => panic!("the input is below the length limit"),
         }
     });
 }

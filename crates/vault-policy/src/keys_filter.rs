@@ -21,7 +21,9 @@ enum Change {
     Uppercase,
 }
 
-const UNKNOWN: &str = "expected {{ .path }} or {{ .key }}, each perhaps with `| replace \"a\" \"b\"`, `| lowercase` or `| uppercase`";
+const UNKNOWN: &str = "\
+    expected {{ .path }} or {{ .key }}, each optionally with `| replace \"a\" \"b\"`, `| lowercase` or \
+    `| uppercase`";
 
 impl KeysFilter {
     /// Parses a template. It must use `.key`, or all keys would have the same path.
@@ -36,7 +38,7 @@ impl KeysFilter {
         }
         pieces.push(Piece::Text(rest.to_owned()));
         if !pieces.iter().any(|piece| matches!(piece, Piece::Key(_))) {
-            return Err("expected {{ .key }} in it");
+            return Err("expected {{ .key }} in the template");
         }
         Ok(Self(pieces))
     }

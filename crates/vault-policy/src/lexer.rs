@@ -88,7 +88,7 @@ impl<'t> Lexer<'t> {
                 rest.find('\n').unwrap_or(rest.len())
             } else if let Some(comment) = rest.strip_prefix("/*") {
                 let end = comment.find("*/");
-                end.ok_or_else(|| Fault::at(self.at, "the comment that begins here has no end"))? + 4
+                end.ok_or_else(|| Fault::at(self.at, "unterminated comment"))? + 4
             } else {
                 0
             };
@@ -127,7 +127,7 @@ impl<'t> Lexer<'t> {
         let number = number(text, self.is_json);
         number
             .map(Token::Number)
-            .ok_or_else(|| Fault::at(at, "this is no number, or too large a one"))
+            .ok_or_else(|| Fault::at(at, "invalid number, or too large"))
     }
 
     fn json_text(&mut self) -> Result<Token, Fault> {
@@ -141,8 +141,7 @@ impl<'t> Lexer<'t> {
         let end = end.filter(|end| rest.as_bytes()[*end] == b'"');
         let string = &rest[..=end.ok_or_else(|| Fault::at(at, UNENDED))?];
         self.at += string.len();
-        let text = object::text_of(string)
-            .ok_or_else(|| Fault::at(at, "this text has an escape that JSON does not know"))?;
+        let text = object::text_of(string).ok_or_else(|| Fault::at(at, "invalid escape in a JSON string"))?;
         Ok(Token::Text(text.to_string()))
     }
 
@@ -161,7 +160,7 @@ impl<'t> Lexer<'t> {
                     let (length, what) = escape(rest).ok_or_else(|| {
                         Fault::at(
                             self.at,
-                            "unknown escape; a backslash itself is written as two of them",
+                            "unknown escape; write a literal backslash as two backslashes",
                         )
                     })?;
                     self.at += length;
@@ -181,7 +180,7 @@ impl<'t> Lexer<'t> {
         self.at += 1;
         let text = String::from_utf8(text);
         text.map(Token::Text)
-            .map_err(|_| Fault::at(begin, "the escapes of this text make no UTF-8"))
+            .map_err(|_| Fault::at(begin, "the escapes in this string are not valid UTF-8"))
     }
 
     /// Reads lines up to one that has only the word after `<<`. With `<<-`, that line's indentation is
@@ -219,7 +218,7 @@ impl<'t> Lexer<'t> {
         }
         Err(Fault::at(
             begin,
-            "the text that begins here has no line with only its closing word",
+            "unterminated heredoc: no line has only its closing word",
         ))
     }
 }
@@ -228,18 +227,18 @@ fn belongs_to_heredocs(character: char) -> bool {
     character.is_alphanumeric() || character == '_'
 }
 
-const UNQUOTED: &str = "text stands between quotation marks (\")";
-const UNENDED: &str = "the text that begins here has no closing quotation mark on its line";
+const UNQUOTED: &str = "strings need quotation marks (\")";
+const UNENDED: &str = "unterminated string: no closing quotation mark on this line";
 
 /// The error message for an unexpected character, with a hint at the likely mistake.
 fn unexpected(character: char) -> &'static str {
     match character {
-        '\'' => "text stands between double quotation marks (\"), not between single ones",
+        '\'' => "strings need double quotation marks (\"), not single ones",
         ':' => "expected `=` or `{`: colons are only in JSON, which begins with a brace",
-        '=' => "expected a colon: what begins with a brace is JSON",
-        '\0' | '\u{fffd}' => "unreadable character: the file has to be saved as UTF-8",
+        '=' => "expected a colon: a policy that begins with a brace is JSON",
+        '\0' | '\u{fffd}' => "invalid character: save the file as UTF-8",
         other if other.is_whitespace() || is_format_character(other) => {
-            "a character that looks like a space or like nothing, but is no plain space"
+            "invisible character or non-standard space; replace it with a plain space"
         }
         _ => "unexpected character",
     }

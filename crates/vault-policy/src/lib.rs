@@ -116,7 +116,7 @@ mod tests {
     fn error(text: &str) -> String {
         let error = Policy::parse(text).err();
         error
-            .unwrap_or_else(|| panic!("this was read: {text}"))
+            .unwrap_or_else(|| panic!("an invalid policy was accepted: {text}"))
             .to_string()
     }
 
@@ -167,7 +167,7 @@ mod tests {
     fn oversized_policies_are_rejected_quickly() {
         let rules = |count: usize| "path \"a\" {}\n".repeat(count);
         assert!(Policy::parse(&rules(rules::RULES_MAX)).is_ok());
-        assert!(error(&rules(rules::RULES_MAX + 1)).contains("more than 10000 paths"));
+        assert!(error(&rules(rules::RULES_MAX + 1)).contains("at most 10000 paths"));
         assert_eq!(error(&rules(1_000_000)), "the policy is longer than 1024 KiB");
         for (begin, open) in [("", "{\"a\":"), ("", "path \"a\" {"), ("a = ", "["), ("", "a ")] {
             let error = error(&format!("{begin}{}", open.repeat(100_000)));

@@ -133,7 +133,7 @@ impl Parser<'_> {
             Token::Word(_) => {
                 return Err(Fault::at(
                     at,
-                    "expected a value; text stands between quotation marks (\")",
+                    "expected a value; strings need quotation marks (\")",
                 ));
             }
             Token::Sign(_) | Token::End => return Err(Fault::at(at, "expected a value")),
@@ -215,7 +215,7 @@ mod tests {
         for (text, supplied) in [
             ("a", "1 expected `=`"),
             ("a =", "3 expected a value"),
-            ("a = b", "4 expected a value; text"),
+            ("a = b", "4 expected a value; strings"),
             ("a = [1 2]", "7 expected a comma"),
             ("a = [,]", "5 expected a value"),
             ("a = {", "5 expected a name"),

@@ -39,7 +39,7 @@ pub(super) fn read(fields: Vec<Field>) -> Result<Vec<PathRule>, Fault> {
                         if rules.len() == RULES_MAX {
                             return Err(Fault::at(
                                 path.at,
-                                format!("a policy has no more than {RULES_MAX} paths"),
+                                format!("a policy can have at most {RULES_MAX} paths"),
                             ));
                         }
                         rules.push(rule(path.at, &path.name, supplied)?);
@@ -48,7 +48,7 @@ pub(super) fn read(fields: Vec<Field>) -> Result<Vec<PathRule>, Fault> {
             }
             // Ignored: the request's path names the policy.
             "name" => drop(text(node)?),
-            _ => return Err(Fault::at(at, "unknown key; known here are path and name")),
+            _ => return Err(Fault::at(at, "unknown key; expected path or name")),
         }
     }
     Ok(rules)
@@ -58,7 +58,7 @@ fn rule(at: usize, path: &str, fields: Vec<Field>) -> Result<PathRule, Fault> {
     if path.contains("+*") {
         return Err(Fault::at(
             at,
-            "`+*` means nothing: `+` is a whole part of a path, and `*` any end of it",
+            "`+*` is invalid: `+` matches a whole path segment, and `*` any suffix",
         ));
     }
     let template = Template::parse(path).ok_or_else(|| Fault::at(at, "`{{` and `}}` do not match"))?;
@@ -93,7 +93,7 @@ fn rule(at: usize, path: &str, fields: Vec<Field>) -> Result<PathRule, Fault> {
             }
             // An object here was probably meant as rules.
             "comment" if matches!(node.value, Value::Object(_)) => {
-                return Err(Fault::at(node.at, "expected text"));
+                return Err(Fault::at(node.at, "expected a string"));
             }
             "comment" => {}
             "expiration" => until_ms = time_ms(node)?,
@@ -112,14 +112,14 @@ fn rule(at: usize, path: &str, fields: Vec<Field>) -> Result<PathRule, Fault> {
                 if !list(node)?.is_empty() {
                     return Err(Fault::at(
                         at,
-                        "there is no MFA here: the path would be open without it",
+                        "MFA is not supported, and ignoring mfa_methods would allow access without it",
                     ));
                 }
             }
             _ => {
                 return Err(Fault::at(
                     at,
-                    format!("unknown key; known here are {}", KEYS.join(", ")),
+                    format!("unknown key; expected one of {}", KEYS.join(", ")),
                 ));
             }
         }
@@ -175,7 +175,7 @@ fn capability(node: Node) -> Result<Option<Capability>, Fault> {
         let known = Capability::ALL.map(Capability::as_str).join(", ");
         Fault::at(
             at,
-            format!("unknown capability; known are {known} and {}", Rule::DENY),
+            format!("unknown capability; expected one of {known} or {}", Rule::DENY),
         )
     })
 }
@@ -200,7 +200,7 @@ fn shorthand(node: Node) -> Result<&'static [Option<Capability>], Fault> {
         "sudo" => Ok(&SUDO),
         _ => Err(Fault::at(
             at,
-            "unknown policy; known are read, write, sudo and deny",
+            "unknown policy; expected read, write, sudo or deny",
         )),
     }
 }
@@ -233,7 +233,7 @@ fn text(node: Node) -> Result<String, Fault> {
         Value::Text(text) => Ok(text),
         Value::Number(Number::Whole(number)) => Ok(number.to_string()),
         Value::Null => Ok(String::new()),
-        _ => Err(Fault::at(node.at, "expected text")),
+        _ => Err(Fault::at(node.at, "expected a string")),
     }
 }
 
@@ -405,18 +405,18 @@ mod tests {
     fn invalid_rules_are_rejected() {
         for (text, supplied) in [
             ("paths \"a\" {}", "unknown key"),
-            ("name {}", "expected text"),
+            ("name {}", "expected a string"),
             ("path = 1", "expected an opening brace"),
             ("path \"a\" \"b\" {}", "unknown key"),
-            ("path \"a\" comment { policy = \"read\" }", "expected text"),
+            ("path \"a\" comment { policy = \"read\" }", "expected a string"),
             (
                 "path \"a\" { capabilites = [] }",
-                "unknown key; known here are capabilities",
+                "unknown key; expected one of capabilities",
             ),
             ("path \"a\" { capabilities = \"read\" }", "expected a list"),
             (
                 "path \"a\" { capabilities = [\"banana\"] }",
-                "unknown capability; known are create",
+                "unknown capability; expected one of create",
             ),
             ("path \"a\" { policy = \"banana\" }", "unknown policy"),
             ("path \"a/+*\" {}", "`+*`"),
@@ -434,7 +434,7 @@ mod tests {
             ("path \"a\" { expiration = \"soon\" }", "expected a time"),
             ("path \"a\" { pagination_limit = -1 }", "expected a whole number"),
             ("path \"a\" { allowed_parameters = { b = 1 } }", "expected a list"),
-            ("path \"a\" { mfa_methods = [\"x\"] }", "there is no MFA"),
+            ("path \"a\" { mfa_methods = [\"x\"] }", "MFA is not supported"),
             (
                 "path \"a\" { list_scan_response_keys_filter_path = \"{{ .key }}\" }",
                 "list_scan_response_keys_filter_path needs",
@@ -446,7 +446,7 @@ mod tests {
         ] {
             let reason = rules(text)
                 .err()
-                .unwrap_or_else(|| panic!("this was read: {text}"));
+                .unwrap_or_else(|| panic!("an invalid policy was accepted: {text}"));
             assert!(reason.starts_with(supplied), "{text}: {reason}");
         }
     }

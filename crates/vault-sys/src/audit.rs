@@ -26,7 +26,7 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
             is_unaudited: true,
             ..RouteOptions::REQUIRES_SUDO
         };
-        At::new("The audit devices: one, which is always on.")
+        At::new("Lists the audit devices. There is one, which is always on.")
             .read(Info, devices)
             .with_options(terms)
             .only_in_root()
@@ -36,7 +36,7 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
         ("/sys/audit/", all()),
         (
             "/sys/audit/{*path}",
-            At::new("Refuses to enable or disable an audit device, and says why.")
+            At::new("Not supported: audit devices cannot be enabled or disabled.")
                 .write(Put, enable)
                 .delete(Action::Delete, disable)
                 .fields(&[
@@ -50,9 +50,13 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
         ),
         (
             "/sys/audit-hash/{*path}",
-            At::new("What stands for a text where the audit is written as Vault's devices write it.")
+            At::new("Hashes a string as `conclave audit follow --format vault` does.")
                 .write(Info, hash)
-                .fields(&[field("input", Kind::Text, "The text: a token, or an accessor.")])
+                .fields(&[field(
+                    "input",
+                    Kind::Text,
+                    "The string to hash: a token or an accessor.",
+                )])
                 .only_in_root(),
         ),
     ]
@@ -62,7 +66,7 @@ async fn devices(call: Call) -> Answer {
     let device = json!({
         "path": DEVICE,
         "type": "conclave",
-        "description": "records every request in the cluster itself; `conclave audit follow --format vault` writes them",
+        "description": "the cluster's built-in audit log; `conclave audit follow --format vault` streams it",
         "options": {},
         "local": false,
     });
@@ -71,8 +75,8 @@ async fn devices(call: Call) -> Answer {
 
 async fn enable(_: Call) -> Refusal {
     invalid(
-        "cannot enable an audit device: the cluster records everything itself, and that is always on; `conclave audit follow \
-         --format vault` writes it to a file, or to whatever reads it",
+        "cannot enable an audit device: the cluster's built-in audit log is always on; use `conclave \
+         audit follow --format vault` to stream it to a file or another program",
     )
 }
 
@@ -80,7 +84,7 @@ async fn enable(_: Call) -> Refusal {
 async fn disable(path: Rest) -> Result<Answer, Refusal> {
     if is_device(&path) {
         return Err(invalid(
-            "cannot disable this audit device: the cluster records everything itself, and that is always on",
+            "cannot disable this audit device: the cluster's built-in audit log is always on",
         ));
     }
     Ok(Answer::empty(StatusCode::NO_CONTENT))

@@ -19,13 +19,13 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
     vec![
         (
             "/sys/ha-status",
-            At::new("The nodes, and which of them leads.")
+            At::new("Lists the nodes and identifies the leader.")
                 .read(Operate, show)
                 .only_in_root(),
         ),
         (
             "/sys/step-down",
-            At::new("Hands the lead over to another node.")
+            At::new("Transfers leadership to another node.")
                 .write(Operate, step_down)
                 .with_options(RouteOptions::REQUIRES_SUDO)
                 .only_in_root(),

@@ -20,8 +20,8 @@ use conclave_vault::{
 use std::collections::BTreeMap;
 
 pub(super) fn routes() -> Vec<(&'static str, At)> {
-    const PATHS: Field = field("paths", Kind::Texts, "The paths that are asked about.");
-    const PATH: Field = field("path", Kind::Texts, "The former name of `paths`.");
+    const PATHS: Field = field("paths", Kind::Texts, "The paths to check.");
+    const PATH: Field = field("path", Kind::Texts, "Deprecated name of `paths`.");
     const NAMESPACE: Field = field(
         "namespace",
         Kind::Text,
@@ -33,25 +33,21 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
     vec![
         (
             "/sys/capabilities-self",
-            At::new("What the own token may do on some paths.")
+            At::new("The capabilities of the caller's token on the given paths.")
                 .write(Action::Info, of_self)
                 .fields(&[PATHS, PATH, OWN_TOKEN, NAMESPACE])
                 .with_options(RouteOptions::UNAUDITED),
         ),
         (
             "/sys/capabilities",
-            At::new("What a token may do on some paths.")
+            At::new("The capabilities of a token on the given paths.")
                 .write(Action::Info, of_token)
-                .fields(&[
-                    field("token", Kind::Text, "What its holder presents."),
-                    PATHS,
-                    PATH,
-                ])
+                .fields(&[field("token", Kind::Text, "The token."), PATHS, PATH])
                 .with_options(RouteOptions::UNAUDITED),
         ),
         (
             "/sys/capabilities-accessor",
-            At::new("What a token may do on some paths that is known by its accessor.")
+            At::new("The capabilities of a token, identified by its accessor, on the given paths.")
                 .write(Action::Info, of_accessor)
                 .fields(&[field("accessor", Kind::Text, "Its accessor."), PATHS, PATH])
                 .with_options(RouteOptions::UNAUDITED),

@@ -32,11 +32,11 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
             .with_options(RouteOptions::REQUIRES_SUDO)
             .only_in_root()
     };
-    let headers = || at("Nothing: no pages are served to which headers could be added.");
+    let headers = || at("Not supported: there is no UI to add headers to.");
     vec![
         (
             "/sys/config/cors",
-            at("The origins whose pages may call this API. Each node's configuration says them.")
+            at("The allowed CORS origins. They are set in each node's configuration.")
                 .read(Info, show)
                 .write(Put, refuse)
                 .delete(Put, refuse)
@@ -100,7 +100,8 @@ async fn show(call: Call) -> Result<Answer, Refusal> {
 /// Origins cannot be stored in the cluster: they are checked before authentication, also on a sealed node.
 async fn refuse() -> Refusal {
     invalid(
-        "each node's configuration says which pages may call it: change api.allowed_origins there, and restart it",
+        "CORS origins cannot be changed through the API: set api.allowed_origins in each node's \
+         configuration, and restart the node",
     )
 }
 
@@ -113,7 +114,7 @@ async fn no_header_any_more() -> Answer {
 }
 
 async fn refuse_header() -> Refusal {
-    invalid("no pages are served here to which headers could be added")
+    invalid("UI headers are not supported, because there is no UI")
 }
 
 /// The CORS middleware. It responds to preflight requests and allows the origin to read responses.

@@ -26,33 +26,33 @@ use std::collections::BTreeSet;
 
 pub(super) fn routes() -> Vec<(&'static str, At)> {
     use Action::{Info, List, Renew, Revoke};
-    const LEASE: Field = field(ID, Kind::Text, "The lease's id: `auth/approle/login/h…`.");
+    const LEASE: Field = field(ID, Kind::Text, "The lease ID: `auth/approle/login/h…`.");
     const INCREMENT: Field =
         field("increment", Kind::Duration, "No lease can be renewed here.").rejected_by_handler();
     const SYNC: Field = field(
         "sync",
         Kind::Flag,
-        "Whether to wait until it is done. It always is when it is answered.",
+        "Whether to wait for the revocation. It is always complete when the response is sent.",
     )
     .informational();
     let listed = || {
-        At::new("What was lent by paths that begin so.")
+        At::new("Lists the leases below a prefix.")
             .list(List, list)
             .with_options(RouteOptions::REQUIRES_SUDO)
     };
     let renewed = || {
-        At::new("Refuses to renew a token: that is done at `auth/token/renew`.")
+        At::new("Not supported: renew tokens at `auth/token/renew`.")
             .write(Renew, renew)
             .fields(&[LEASE, INCREMENT])
             .with_options(RouteOptions::UNAUDITED)
     };
     let revoked = || {
-        At::new("Ends a lease, and all that hang on it.")
+        At::new("Revokes a lease and its children.")
             .write(Revoke, revoke)
             .fields(&[LEASE, SYNC])
     };
     let prefix_revoked = || {
-        At::new("Ends all leases that were asked for by paths that begin so.")
+        At::new("Revokes all leases below a prefix.")
             .write(Revoke, revoke_prefix)
             .fields(&[SYNC])
             .with_options(RouteOptions::REQUIRES_SUDO)
@@ -60,7 +60,7 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
     vec![
         (
             "/sys/leases/lookup",
-            At::new("What is said of a lease; a list: all that there are.")
+            At::new("Looks up a lease. A list returns the top-level prefixes.")
                 .write(Info, lookup)
                 .list(List, list)
                 .fields(&[LEASE])
@@ -82,7 +82,7 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
         ("/sys/revoke-force/{*prefix}", prefix_revoked()),
         (
             "/sys/leases",
-            At::new("Leases that cannot be revoked: there are none.")
+            At::new("Lists irrevocable leases. There are never any.")
                 .read(Info, irrevocable)
                 .with_options(RouteOptions {
                     is_unaudited: true,
@@ -91,13 +91,13 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
         ),
         (
             "/sys/leases/count",
-            At::new("How many leases cannot be revoked: none.")
+            At::new("Counts irrevocable leases. There are never any.")
                 .read(Info, irrevocable)
                 .with_options(RouteOptions::UNAUDITED),
         ),
         (
             "/sys/leases/tidy",
-            At::new("Nothing: what ended goes by itself.").write(Info, tidy),
+            At::new("Does nothing: expired leases are removed automatically.").write(Info, tidy),
         ),
     ]
 }
@@ -222,7 +222,7 @@ async fn irrevocable(call: Call) -> Result<Answer, Refusal> {
 async fn tidy(call: Call) -> Answer {
     envelope::accepted(
         &call.caller,
-        "There is nothing to tidy: leases that ended go by themselves.",
+        "There is nothing to tidy: expired leases are removed automatically.",
     )
 }
 

@@ -90,25 +90,28 @@ fn routes() -> Vec<(&'static str, At)> {
     let mut paths = vec![
         (
             "/sys/internal/ui/mounts",
-            At::new("What is mounted where the token may do anything; without a token, what is shown to everybody.")
-                .read(Info, ui::mounts)
-                .with_options(RouteOptions::OPTIONAL_TOKEN),
+            At::new(
+                "The mounts in which the token has any capability. Without a token, those with \
+                 `listing_visibility=unauth`.",
+            )
+            .read(Info, ui::mounts)
+            .with_options(RouteOptions::OPTIONAL_TOKEN),
         ),
         (
             "/sys/internal/ui/mounts/{*path}",
-            At::new("What is mounted at a path, or above it.")
+            At::new("The mount that contains a path.")
                 .read(Info, ui::mount_of_path)
                 .with_options(RouteOptions::ANY_TOKEN),
         ),
         (
             "/sys/internal/ui/namespaces",
-            At::new("The namespaces here in which the token may do anything.")
+            At::new("The namespaces below this one in which the token has any capability.")
                 .read(Info, ui::namespaces)
                 .with_options(RouteOptions::ANY_TOKEN),
         ),
         (
             "/sys/internal/ui/resultant-acl",
-            At::new("What the token's policies come to.")
+            At::new("The token's merged policies.")
                 .read(Info, ui::resultant_acl)
                 .with_options(RouteOptions::OPTIONAL_TOKEN),
         ),

@@ -238,7 +238,7 @@ fn kv_version(supplied: &str) -> Result<Engine, Refusal> {
         "2" => Ok(Engine::KvV2),
         _ => Err(Refusal::field(
             "options",
-            format!("there is no version {supplied:?} of kv"),
+            format!("unsupported kv version {supplied:?}; use 1 or 2"),
         )),
     }
 }
@@ -301,7 +301,11 @@ mod tests {
             ),
             (true, r#"{"type":"token"}"#, "cannot be instantiated"),
             (false, r#"{"type":"cubbyhole"}"#, "is not mountable"),
-            (false, r#"{"type":"kv","options":{"version":"3"}}"#, "no version"),
+            (
+                false,
+                r#"{"type":"kv","options":{"version":"3"}}"#,
+                "unsupported kv version",
+            ),
             (
                 true,
                 r#"{"type":"jwt","options":{"version":"1"}}"#,

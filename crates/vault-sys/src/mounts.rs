@@ -37,29 +37,35 @@ const TUNE: &str = "/tune";
 
 pub(super) fn routes() -> Vec<(&'static str, At)> {
     use Action::{Delete, Info, Put};
-    let all_stores = || At::new("The stores of this namespace.").read(Info, stores);
-    let all_logins = || At::new("The ways to log in to this namespace.").read(Info, logins);
+    let all_stores = || At::new("Lists the secrets engines of this namespace.").read(Info, stores);
+    let all_logins = || At::new("Lists the auth methods of this namespace.").read(Info, logins);
     vec![
         ("/sys/mounts", all_stores()),
         ("/sys/mounts/", all_stores()),
         (
             "/sys/mounts/{*path}",
-            At::new("A store: mounts one, shows it, takes it away; with /tune behind its path: changes how it is mounted.")
-                .read(Info, store)
-                .write(Put, write_store)
-                .delete(Delete, disable_store)
-                .fields(&mount_request::fields()),
+            At::new(
+                "Enables, reads or disables a secrets engine. With /tune after its path, reads or \
+                 changes its settings.",
+            )
+            .read(Info, store)
+            .write(Put, write_store)
+            .delete(Delete, disable_store)
+            .fields(&mount_request::fields()),
         ),
         ("/sys/auth", all_logins()),
         ("/sys/auth/", all_logins()),
         (
             "/sys/auth/{*path}",
-            At::new("A way to log in: enables one, shows it, disables it; with /tune behind its path: changes how it is enabled.")
-                .read(Info, login)
-                .write(Put, write_login)
-                .delete(Delete, disable_login)
-                .fields(&mount_request::fields())
-                .with_options(RouteOptions::REQUIRES_SUDO),
+            At::new(
+                "Enables, reads or disables an auth method. With /tune after its path, reads or changes \
+                 its settings.",
+            )
+            .read(Info, login)
+            .write(Put, write_login)
+            .delete(Delete, disable_login)
+            .fields(&mount_request::fields())
+            .with_options(RouteOptions::REQUIRES_SUDO),
         ),
     ]
 }

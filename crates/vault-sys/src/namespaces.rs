@@ -25,7 +25,7 @@ const SEAL: &str = "seal";
 pub(super) fn routes() -> Vec<(&'static str, At)> {
     use Action::{Delete, Info, List, Put};
     let all = || {
-        At::new("The namespaces in this one; a scan shows also those below them.")
+        At::new("Lists the child namespaces. A scan returns all descendants.")
             .list(List, list)
             .scan(List, scan)
     };
@@ -34,15 +34,24 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
         ("/sys/namespaces/", all()),
         (
             "/sys/namespaces/{*path}",
-            At::new("A namespace in this one, with policies, mounts and tokens of its own.")
+            At::new("A child namespace, with its own policies, mounts and tokens.")
                 .read(Info, read)
                 .write(Put, write)
                 .patch(Put, patch)
                 .delete(Delete, delete)
                 .fields(&[
-                    field(METADATA, Kind::Pairs, "What is to be said of it.").informational(),
-                    field(SEAL, Kind::Text, "It cannot have one of its own: only nothing.")
-                        .rejected_by_handler(),
+                    field(
+                        METADATA,
+                        Kind::Pairs,
+                        "Key-value pairs that describe the namespace.",
+                    )
+                    .informational(),
+                    field(
+                        SEAL,
+                        Kind::Text,
+                        "Must be empty: a namespace cannot have its own seal.",
+                    )
+                    .rejected_by_handler(),
                 ]),
         ),
     ]
@@ -128,7 +137,10 @@ async fn patch(call: Call, path: Rest, body: Body) -> Result<Answer, Refusal> {
 fn read_metadata(body: &Body) -> Result<Option<Pairs>, Refusal> {
     let fields = Fields::read(body)?;
     if fields.string(SEAL)?.is_some_and(|seal| !seal.is_empty()) {
-        return Err(Refusal::field(SEAL, "all keys are the cluster's"));
+        return Err(Refusal::field(
+            SEAL,
+            "a namespace cannot have its own seal; all namespaces use the cluster's keys",
+        ));
     }
     fields.pairs(METADATA)
 }

@@ -21,18 +21,17 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
     vec![
         (
             "/sys/remount",
-            At::new("Moves a mount to another path in its namespace, with all that it has.")
+            At::new("Moves a mount and its data to another path in the same namespace.")
                 .write(Action::Put, remount)
                 .fields(&[
-                    field("from", Kind::Text, "Where it lies."),
-                    field("to", Kind::Text, "Where it is to lie."),
+                    field("from", Kind::Text, "The mount's current path."),
+                    field("to", Kind::Text, "The mount's new path."),
                 ])
                 .with_options(RouteOptions::REQUIRES_SUDO),
         ),
         (
             "/sys/remount/status/{*id}",
-            At::new("How the last move of a mount went, by the id that it was answered with.")
-                .read(Action::Info, status),
+            At::new("The status of a mount's last move, by its migration ID.").read(Action::Info, status),
         ),
     ]
 }
@@ -57,7 +56,7 @@ async fn remount(call: Call, body: Body) -> Result<Answer, Refusal> {
             .look(here.path.as_str(), path, By::Namespaces, deadline)
             .await?;
         if found.is_some_and(|found| found.namespace.uuid != here.uuid) {
-            let reason = format!("{path:?} lies in another namespace: a mount moves only within its own");
+            let reason = format!("{path:?} is in another namespace: a mount can move only within its own");
             return Err(invalid(reason));
         }
     }

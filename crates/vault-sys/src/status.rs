@@ -76,16 +76,16 @@ pub(super) fn routes() -> [(&'static str, At); 6] {
     [
         (
             HEALTH,
-            open("Whether the node serves, by the status.").read(Action::Info, health),
+            open("Whether the node serves requests, as an HTTP status code.").read(Action::Info, health),
         ),
         (
             SEAL_STATUS,
-            open("Whether the node has its keys, and how many shares were entered to open it.")
+            open("Whether the node is sealed, and how many unseal keys were submitted.")
                 .read(Action::Info, seal::status),
         ),
         (
             LEADER,
-            open("Whether the node leads the cluster.").read(Action::Info, leader),
+            open("Whether the node is the leader.").read(Action::Info, leader),
         ),
         (
             REPLICATION,
@@ -94,14 +94,14 @@ pub(super) fn routes() -> [(&'static str, At); 6] {
         ),
         (
             INIT,
-            open("Whether the cluster has keys; a write makes them, and deals them in shares.")
+            open("Whether the cluster is initialized. A write creates its keys and returns the unseal keys.")
                 .read(Action::Info, seal::init_status)
                 .write(Action::Operate, seal::initialise)
                 .fields(&seal::INIT_FIELDS),
         ),
         (
             UNSEAL,
-            open("Takes a share to open the node.")
+            open("Submits an unseal key.")
                 .write(Action::Operate, seal::unseal)
                 .fields(&seal::UNSEAL_FIELDS),
         ),
@@ -158,7 +158,7 @@ impl HealthCodes {
                 wanted.map_or_else(|| StatusCode::from_u16(else_).ok(), |wanted| wanted.parse().ok());
             status
                 .filter(|status| status.as_u16() >= 200)
-                .ok_or_else(|| Refusal::field(name, "it must be a status from 200 to 999"))
+                .ok_or_else(|| Refusal::field(name, "it must be an HTTP status code from 200 to 999"))
         };
         // These parameters are only validated, because there are no standbys or secondaries.
         for name in ["standbycode", "drsecondarycode", "performancestandbycode"] {

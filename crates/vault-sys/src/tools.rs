@@ -22,15 +22,11 @@ const RANDOM: &str = "tools/random";
 const HASH: &str = "tools/hash";
 
 pub(super) fn routes() -> Vec<(&'static str, At)> {
-    const FORMAT: Field = field(
-        "format",
-        Kind::Text,
-        "How the answer is written: `hex` or `base64`.",
-    );
+    const FORMAT: Field = field("format", Kind::Text, "The output encoding: `hex` or `base64`.");
     const BYTES: Field = field(
         "bytes",
         Kind::Integer,
-        "How many, where the path does not say it; else 32.",
+        "The number of bytes, unless the path gives it. Default: 32.",
     );
     const DRBG: Field = field(
         "drbg",
@@ -38,20 +34,20 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
         "The bytes always come from the operating system's generator.",
     )
     .informational();
-    const INPUT: Field = field("input", Kind::Text, "What is hashed, in base64.");
+    const INPUT: Field = field("input", Kind::Text, "The data to hash, in base64.");
     const ALGORITHM: Field = field(
         "algorithm",
         Kind::Text,
-        "`sha2-` or `sha3-` and 224, 256, 384 or 512, where the path does not say it; else `sha2-256`.",
+        "`sha2-` or `sha3-`, then 224, 256, 384 or 512, unless the path gives it. Default: `sha2-256`.",
     );
     let random = || {
-        At::new("Random bytes. The path may say from where, and how many: `platform/32`.")
+        At::new("Generates random bytes. The path may give the source and the count: `platform/32`.")
             .write(Action::Info, random)
             .fields(&[BYTES, FORMAT, DRBG])
             .with_options(RouteOptions::UNAUDITED)
     };
     let hash = || {
-        At::new("The hash of a text. The path may say by which algorithm.")
+        At::new("Hashes data. The path may give the algorithm.")
             .write(Action::Info, hash)
             .fields(&[INPUT, ALGORITHM, FORMAT])
             .with_options(RouteOptions::UNAUDITED)

@@ -107,7 +107,7 @@ impl RequestTarget {
     /// Returns the resolved path from a request's extensions.
     pub fn of(extensions: &Extensions) -> &Arc<Self> {
         let target = extensions.get();
-        target.expect("a request is addressed before it comes to the table of routes")
+        target.expect("the dispatcher resolves the path before the route table runs")
     }
 
     async fn find(
@@ -343,7 +343,7 @@ fn with_path(uri: &Uri, path: &str) -> Result<Uri, Refusal> {
     let mut parts = uri.clone().into_parts();
     let too_long = |_| Refusal::field("path", "it is too long");
     parts.path_and_query = Some(PathAndQuery::try_from(path_and_query).map_err(too_long)?);
-    Ok(Uri::from_parts(parts).expect("only the path is another"))
+    Ok(Uri::from_parts(parts).expect("only the path was replaced"))
 }
 
 #[cfg(test)]

@@ -35,10 +35,11 @@ pub(super) async fn admit_with_credential(
     let mut caller = keyed::admit(edge, parts, presented, Dialect::Vault, asked.action).await?;
     caller.asked = Some(target.asked(asked.operation, &[], None));
     let refused = if !is_served(&target, asked.operation) {
-        Some("permission denied: a key of Tailscale's API opens key/value stores only")
+        Some("permission denied: a Tailscale API key can access only KV mounts")
     } else if wrapping::requested_ttl(&parts.headers)?.is_some() {
         Some(
-            "permission denied: a wrapped answer would outlive the key of Tailscale's API that it was read by",
+            "permission denied: responses cannot be wrapped for a Tailscale API key, because the \
+             wrapping token would outlive the key",
         )
     } else {
         None

@@ -116,7 +116,7 @@ fn asked_by(held: Option<&PresentedToken>, target: &RequestTarget, asked: RouteO
 }
 
 /// The result of looking up a request's token.
-#[allow(clippy::large_enum_variant, reason = "it is only returned and taken apart")]
+#[allow(clippy::large_enum_variant, reason = "it is only returned and destructured")]
 enum TokenLookup {
     As(Identity, Option<PresentedToken>),
     /// The reason for the log, and the response.
@@ -184,7 +184,7 @@ async fn identify(
 
 fn named(name: String) -> Principal {
     let principal = Principal::new(PrincipalKind::Token, name);
-    principal.expect("what a token is called is short and plain")
+    principal.expect("token names are valid principal names")
 }
 
 /// Whether this is the root token of a development cluster, which has no lease.

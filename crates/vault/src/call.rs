@@ -65,7 +65,7 @@ impl<B> Call<B> {
             edge: edge.clone(),
             caller,
             address: Address::of(RequestTarget::of(&parts.extensions))
-                .expect("where nothing is mounted no route is found"),
+                .expect("a route matches only where something is mounted"),
             bearer,
             arrival: Arrival::of(&parts.extensions).clone(),
             uri: parts.uri.clone(),

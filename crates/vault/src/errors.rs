@@ -82,8 +82,8 @@ impl Refusal {
         match self {
             Self::TokenMissing | Self::InvalidToken | Self::NotAdmitted(NotAdmitted::Unidentified) => {
                 Self::Forbidden(format!(
-                    "{DENIED}: beginning this and giving it up want a token that allows it; where every one is lost, `conclave \
-                 vault root-token` makes another"
+                    "{DENIED}: starting or cancelling this attempt needs a token that allows it; if all \
+                     such tokens are lost, create one with `conclave vault root-token`"
                 ))
             }
             other => other,
@@ -179,14 +179,12 @@ fn answer(refusal: &Refusal) -> Answer {
         Refusal::NotAdmitted(NotAdmitted::Limited(error)) => of_operation(error),
         Refusal::NotAdmitted(NotAdmitted::Busy) => refuse(
             StatusCode::SERVICE_UNAVAILABLE,
-            "too many requests are being worked on",
+            "too many requests are in progress; retry later",
         )
         .retry_after(retry::SOON),
         Refusal::NoMount(path) => refuse(
             StatusCode::FORBIDDEN,
-            &format!(
-                "preflight capability check returned 403: nothing that the token may use is mounted at {path:?}"
-            ),
+            &format!("preflight capability check returned 403: the token has access to no mount at {path:?}"),
         ),
         Refusal::NoSuchNamespace => refuse(StatusCode::NOT_FOUND, "namespace not found"),
         Refusal::NoRoute(path) => {
@@ -278,8 +276,8 @@ fn of_operation(error: &OperationError) -> Answer {
             with(StatusCode::SERVICE_UNAVAILABLE).retry_after(retry::SOON)
         }
         OperationError::Damaged(reason) => {
-            tracing::error!(target: LOG_TARGET, reason, "an operation met damage");
-            let message = "internal error; the node's log says more";
+            tracing::error!(target: LOG_TARGET, reason, "an operation failed with an internal error");
+            let message = "internal error; see the node's log";
             refuse(StatusCode::INTERNAL_SERVER_ERROR, message)
         }
     }

@@ -28,8 +28,11 @@ fn addresses() {
             let Some(location) = headers.get(LOCATION) else {
                 return;
             };
-            let there = location.as_bytes().strip_prefix(b"/v1").expect("this API's");
-            let there = Uri::try_from(there).expect("an address");
+            let there = location
+                .as_bytes()
+                .strip_prefix(b"/v1")
+                .expect("the redirect stays below /v1");
+            let there = Uri::try_from(there).expect("the redirect is a valid URI");
             assert!(paths::redirect_to_clean(&there).is_none(), "{there}");
         } else if let Ok(path) = paths::decoded(uri.path()) {
             let again = format!("/{}", paths::encoded(&path));

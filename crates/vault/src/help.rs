@@ -93,7 +93,7 @@ fn mount(path: &str, paths: &[&RouteDescription]) -> String {
         let (_, route) = path.parts();
         let _ = write!(text, "\n    {}\n        {}\n", shown(&route), path.about);
     }
-    text.push_str("\n`?help=1` at each of them says more.\n");
+    text.push_str("\nAdd `?help=1` to any of these paths for details.\n");
     text
 }
 
@@ -133,11 +133,11 @@ fn path(asked: &str, path: &RouteDescription) -> String {
 fn type_name(kind: Kind) -> &'static str {
     match kind {
         Kind::Text => "text",
-        Kind::Texts => "list of texts",
+        Kind::Texts => "list of strings",
         Kind::Integer => "whole number",
         Kind::Flag => "true or false",
         Kind::Duration => "duration",
-        Kind::Pairs | Kind::KeyValues => "object of texts",
+        Kind::Pairs | Kind::KeyValues => "object of strings",
         Kind::Object => "object",
         Kind::Versions => "list of versions",
         Kind::Any => "anything",

@@ -23,7 +23,7 @@ pub fn answer(call: &Call, mut keys: Vec<String>) -> Result<Answer, Refusal> {
 
 /// The error for a list that is too long to return without pagination.
 pub fn too_many() -> Refusal {
-    let reason = format!("there are more than {LISTED_MAX}: ask for so many, and after which one (`after`)");
+    let reason = format!("the list has more than {LISTED_MAX} items: paginate with `limit` and `after`");
     Refusal::field("limit", reason)
 }
 

@@ -38,8 +38,7 @@ const FIELDS: [Field; 2] = [
 
 /// The route of the document.
 pub fn route() -> (&'static str, At) {
-    let at =
-        At::new("What can be done at every mount where the token may do anything, as an OpenAPI document.");
+    let at = At::new("An OpenAPI document of every mount in which the token has any capability.");
     (
         ROUTE,
         at.read(Action::Info, read)

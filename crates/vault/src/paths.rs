@@ -27,7 +27,7 @@ pub(super) fn redirect_to_clean(uri: &Uri) -> Option<Answer> {
     // The query is copied verbatim, and may not be ASCII.
     Some(match HeaderValue::from_bytes(location.as_bytes()) {
         Ok(location) => Answer::empty(StatusCode::TEMPORARY_REDIRECT).with_header(LOCATION, location),
-        Err(_) => errors::refuse(StatusCode::BAD_REQUEST, "path: it has empty or relative parts"),
+        Err(_) => errors::refuse(StatusCode::BAD_REQUEST, "path: it has empty or relative segments"),
     })
 }
 

@@ -45,7 +45,7 @@ pub(super) fn asked(query: Option<&str>) -> Result<Operation, Refusal> {
         return Ok(Operation::Help);
     }
     match (flag_in(Some(query), "list")?, flag_in(Some(query), "scan")?) {
-        (true, true) => Err(Refusal::field("scan", "a request lists or scans, not both")),
+        (true, true) => Err(Refusal::field("scan", "it cannot be used together with list")),
         (true, false) => Ok(Operation::List),
         (false, true) => Ok(Operation::Scan),
         (false, false) => Ok(Operation::Read),
@@ -89,7 +89,7 @@ pub(super) fn with_limit(uri: &Uri, limit: u64) -> Result<Uri, Refusal> {
     let path_and_query = format!("{}?{query}", uri.path());
     let too_long = |_| Refusal::field("after", "it is too long");
     parts.path_and_query = Some(path_and_query.parse().map_err(too_long)?);
-    Ok(Uri::from_parts(parts).expect("only the query is another"))
+    Ok(Uri::from_parts(parts).expect("only the query was replaced"))
 }
 
 #[cfg(test)]

@@ -182,8 +182,8 @@ pub fn table(backends: Backends, edge: Arc<Edge>) -> Router {
         };
         router.route(route, routed)
     };
-    let nowhere =
-        At::anything("Nothing.", Action::Info, address::nowhere).with_options(RouteOptions::UNAUDITED);
+    let nowhere = At::anything("An unknown path.", Action::Info, address::nowhere)
+        .with_options(RouteOptions::UNAUDITED);
     let router = paths.into_iter().fold(Router::new(), add);
     router.fallback(routed(None, nowhere)).with_state(edge)
 }

@@ -230,7 +230,11 @@ impl Login {
             Ok(Some(more)) => claims.extend(more),
             Ok(None) => {}
             Err(error) => {
-                tracing::warn!(target: LOG_TARGET, %error, "an issuer says nothing more of a user who logged in")
+                tracing::warn!(
+                    target: LOG_TARGET,
+                    %error,
+                    "the OIDC provider's UserInfo request failed; continuing with the ID token's claims"
+                )
             }
         }
         let kept = role.oauth2_metadata.iter().map(|name| {

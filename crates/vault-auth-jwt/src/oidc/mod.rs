@@ -14,30 +14,39 @@ use conclave_cluster::model::Action;
 use conclave_vault::routes::{At, Kind, RouteOptions, field};
 
 pub(super) fn routes() -> [(&'static str, At); 3] {
-    let state = field("state", Kind::Text, "Which login it is, as `auth_url` began it.");
-    let client_nonce = field("client_nonce", Kind::Text, "What the program said to `auth_url`.");
-    let begin = At::new("Begins a login at the issuer, and says where somebody goes for it.")
+    let state = field(
+        "state",
+        Kind::Text,
+        "The `state` that identifies the login, from `auth_url`.",
+    );
+    let client_nonce = field(
+        "client_nonce",
+        Kind::Text,
+        "The nonce that the client sent to `auth_url`.",
+    );
+    let begin = At::new("Starts an OIDC login and returns the provider's URL for the user.")
         .write(Action::Login, begin::auth_url)
         .fields(&[
             field(
                 "role",
                 Kind::Text,
-                "As which role; else as the mount's default one.",
+                "The role to log in with. Default: the mount's `default_role`.",
             ),
             field(
                 "redirect_uri",
                 Kind::Text,
-                "Where the browser is to be sent back to.",
+                "The URI to which the provider redirects the browser.",
             ),
             field(
                 "client_nonce",
                 Kind::Text,
-                "What the program will say again, so that nobody else can finish the login.",
+                "A nonce that the client must send again, so that no one else can complete the login.",
             ),
         ])
         .with_options(RouteOptions::LOGIN);
     let callback = At::new(
-        "Finishes a login with what the issuer gave to the browser: `state`, `code` and `client_nonce`.",
+        "Completes an OIDC login with the `state` and `code` from the provider's redirect, and the \
+         `client_nonce`.",
     )
     .read(Action::Login, finish::callback)
     .fields(&[
@@ -59,7 +68,7 @@ pub(super) fn routes() -> [(&'static str, At); 3] {
         .in_query(),
     ])
     .with_options(RouteOptions::LOGIN);
-    let poll = At::new("Finishes the login of a device once somebody has agreed to it.")
+    let poll = At::new("Completes a device flow login once the user has approved it.")
         .write(Action::Login, finish::poll)
         .fields(&[state, client_nonce])
         .with_options(RouteOptions::LOGIN);

@@ -37,7 +37,7 @@ pub(super) async fn entities(call: Call) -> Result<Answer, Refusal> {
 pub(super) async fn nothing_else() -> Answer {
     errors::refuse(
         StatusCode::NOT_FOUND,
-        "only tokens and entities are counted here; sys/metrics says how many requests there are",
+        "only tokens and entities are counted; see sys/metrics for request counts",
     )
 }
 

@@ -19,8 +19,8 @@ pub(super) async fn show(call: Call) -> Result<Answer, Refusal> {
     call.audit_lookup("the machine that a node runs on").await?;
     // File system calls may block.
     let looked = spawn_blocking(in_current_span(look)).await;
-    let (shown, warnings) =
-        looked.map_err(|error| OperationError::Damaged(format!("looking at the machine: {error}")))?;
+    let (shown, warnings) = looked
+        .map_err(|error| OperationError::Damaged(format!("cannot read the host information: {error}")))?;
     Ok(envelope::answer_with_warnings(&call.caller, &shown, &warnings))
 }
 

@@ -22,7 +22,7 @@ pub(super) async fn show(headers: HeaderMap, call: Call) -> Result<Answer, Refus
         Some(other) => return Err(invalid(format!("metric response format {other:?} unknown"))),
     };
     if wants_text && wrapping::requested_ttl(&headers)?.is_some() {
-        return Err(invalid("only metrics as JSON can be wrapped"));
+        return Err(invalid("only metrics in JSON format can be wrapped"));
     }
     call.audit_lookup("metrics").await?;
     let Some(text) = call.edge.metrics().await else {

@@ -23,47 +23,52 @@ use conclave_vault::{
 use serde_json::json;
 
 pub(super) fn routes() -> Vec<(&'static str, At)> {
-    let versions = || At::new("Since when this node runs its version.").list(List, list_versions);
+    let versions = || {
+        At::new("The version that this node reports, and when the node started.").list(List, list_versions)
+    };
     vec![
         (
             "/sys/host-info",
-            At::new("The machine that this node runs on.")
+            At::new("The CPUs, memory, disks and operating system of this node's host.")
                 .read(Info, host_info::show)
                 .with_options(RouteOptions::REQUIRES_SUDO)
                 .only_in_root(),
         ),
         (
             "/sys/metrics",
-            At::new("This node's metrics; with format=prometheus as Prometheus reads them.")
-                .read(Info, metrics::show)
-                .fields(&[field(
-                    "format",
-                    Kind::Text,
-                    "`prometheus` selects the text format. The default is JSON.",
-                )
-                .in_query()])
-                .only_in_root(),
+            At::new(
+                "This node's metrics, in JSON or, with format=prometheus, in the Prometheus text format.",
+            )
+            .read(Info, metrics::show)
+            .fields(&[field(
+                "format",
+                Kind::Text,
+                "`prometheus` selects the text format. The default is JSON.",
+            )
+            .in_query()])
+            .only_in_root(),
         ),
         ("/sys/version-history", versions()),
         ("/sys/version-history/", versions()),
         (
             "/sys/config/state/sanitized",
-            At::new("What Vault's clients know of a configuration, where that means something here.")
+            At::new("The settings of Vault's server configuration that apply to Conclave.")
                 .read(Info, show_configuration)
                 .only_in_root(),
         ),
         (
             "/sys/internal/counters/tokens",
-            At::new("How many tokens live in this namespace and below.").read(Info, counters::tokens),
+            At::new("The number of valid tokens in this namespace and its descendants.")
+                .read(Info, counters::tokens),
         ),
         (
             "/sys/internal/counters/entities",
-            At::new("How many entities there are in this namespace and below.")
+            At::new("The number of entities in this namespace and its descendants.")
                 .read(Info, counters::entities),
         ),
         (
             "/sys/internal/counters/{counted}",
-            At::new("Nothing: metrics say how many requests there are.")
+            At::new("Not supported: see `sys/metrics` for request counts.")
                 .read(Info, counters::nothing_else)
                 .with_options(RouteOptions::UNAUDITED),
         ),

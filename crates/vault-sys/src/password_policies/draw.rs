@@ -190,7 +190,9 @@ mod tests {
         let draws = EACH * u32::try_from(counts.len()).unwrap();
         for _ in 0..draws {
             let password = password(3, &groups, vec![1, 1]).unwrap();
-            *counts.get_mut(&*password).expect("it keeps the rules") += 1;
+            *counts
+                .get_mut(&*password)
+                .expect("the password satisfies the rules") += 1;
         }
         // Chi-squared has a mean of the number of passwords minus one, and a variance of twice that. Seven
         // standard deviations do not happen by chance.

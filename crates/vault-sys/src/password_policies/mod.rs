@@ -33,22 +33,28 @@ use zeroize::Zeroizing;
 
 pub(super) fn routes() -> Vec<(&'static str, At)> {
     use Action::{Delete, Info, List, Put};
-    let all = || At::new("The names of all password policies.").list(List, list);
+    let all = || At::new("Lists the password policies.").list(List, list);
     vec![
         ("/sys/policies/password", all()),
         ("/sys/policies/password/", all()),
         (
             "/sys/policies/password/{*name}",
-            At::new("A password policy: what passwords have in them; with /generate behind its name: a new password.")
+            At::new("A password policy. With /generate after its name, generates a password from it.")
                 .read(Info, read)
                 .write(Put, write)
                 .delete(Delete, delete)
-                .fields(&[field(
-                    "policy",
-                    Kind::Text,
-                    "`length`, and a `rule \"charset\"` for each set of characters; in HCL or JSON, or that in base64.",
-                ),
-                field("entropy_source", Kind::Text, "Passwords always come from the operating system's generator.")
+                .fields(&[
+                    field(
+                        "policy",
+                        Kind::Text,
+                        "The policy in HCL or JSON, optionally in base64: `length`, and a `rule \
+                         \"charset\"` for each set of characters.",
+                    ),
+                    field(
+                        "entropy_source",
+                        Kind::Text,
+                        "Passwords always come from the operating system's generator.",
+                    )
                     .rejected_unless(&["platform"]),
                 ]),
         ),
@@ -109,7 +115,11 @@ async fn read(call: Call, path: Rest) -> Result<Answer, Refusal> {
     struct GeneratedPassword<'a> {
         password: &'a str,
     }
-    let later = |_| OperationError::Damaged("only a later version understands a password policy".to_owned());
+    let later = |_| {
+        OperationError::Damaged(
+            "a stored password policy cannot be parsed by this version of Conclave".to_owned(),
+        )
+    };
     let rules = PasswordRules::read(&kept.text).map_err(later)?;
     let password = rules.password().ok_or_else(too_intricate)?;
     let generated = GeneratedPassword { password: &password };
@@ -119,14 +129,14 @@ async fn read(call: Call, path: Rest) -> Result<Answer, Refusal> {
 async fn write(call: Call, path: Rest, body: Body) -> Result<Answer, Refusal> {
     let name = name_to_change(&path)?;
     if name.len() > NAME_BYTES_MAX {
-        let reason = format!("a password policy's name has at most {NAME_BYTES_MAX} bytes");
+        let reason = format!("a password policy's name can have at most {NAME_BYTES_MAX} bytes");
         return Err(invalid(reason));
     }
     let supplied = Fields::read(&body)?.string("policy")?;
     let supplied = supplied.filter(|text| !text.is_empty());
     let text = policies::plain(&supplied.ok_or_else(|| invalid("missing policy"))?)?;
     if text.len() > TEXT_BYTES_MAX {
-        let reason = format!("a password policy has at most {} KiB", TEXT_BYTES_MAX / 1024);
+        let reason = format!("a password policy can have at most {} KiB", TEXT_BYTES_MAX / 1024);
         return Err(invalid(reason));
     }
     let rules = PasswordRules::read(&text);

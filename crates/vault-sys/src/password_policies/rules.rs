@@ -47,7 +47,7 @@ impl PasswordRules {
         match &*self.unknown {
             [] => Vec::new(),
             unknown => vec![format!(
-                "the password policy has keys that mean nothing: {}",
+                "the password policy has unknown keys, which are ignored: {}",
                 unknown.join(", ")
             )],
         }
@@ -140,11 +140,11 @@ impl PasswordRules {
                 }
             }
             if characters.is_empty() && at_least > 0 {
-                let reason = "no password satisfies this rule: it has no characters, and wants some";
+                let reason = "no password satisfies this rule: it has min-chars, but its charset is empty";
                 return Err(Fault::at(rule.at, reason));
             }
             if self.sets.len() == SETS_MAX {
-                let reason = format!("a password policy has at most {SETS_MAX} rules");
+                let reason = format!("a password policy can have at most {SETS_MAX} rules");
                 return Err(Fault::at(rule.at, reason));
             }
             self.sets.push(CharacterSet { characters, at_least });
@@ -167,7 +167,7 @@ fn printable(node: Node) -> Result<BTreeSet<char>, Fault> {
     let Value::Text(text) = node.value else {
         return Err(Fault::at(
             node.at,
-            "expected text: all characters, one after the other",
+            "expected a string that contains the characters",
         ));
     };
     let is_seen = |character: char| {
@@ -227,7 +227,7 @@ mod tests {
             (charset("min-chars = 1"), "no password satisfies this rule"),
             (charset("charset = \"a\\n\""), "non-printable"),
             (charset("charset = \"a\" min-chars = \"1\""), "a whole number"),
-            (charset("charset = [\"a\"]"), "expected text"),
+            (charset("charset = [\"a\"]"), "expected a string"),
             (
                 "length = 101 rule \"charset\" { charset = \"a\" }".to_owned(),
                 "between 4 and 100",
@@ -248,6 +248,6 @@ mod tests {
     #[test]
     fn an_unknown_key_causes_a_warning() {
         let rules = PasswordRules::read(&HCL.replace("min-chars = 2", "min_chars = 2")).unwrap();
-        assert!(rules.warnings()[0].ends_with("mean nothing: \"min_chars\""));
+        assert!(rules.warnings()[0].ends_with("are ignored: \"min_chars\""));
     }
 }

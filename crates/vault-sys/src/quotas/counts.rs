@@ -95,7 +95,7 @@ impl QuotaDecision {
             ("x-ratelimit-remaining", remaining.to_string()),
             ("x-ratelimit-reset", reset_s.to_string()),
         ] {
-            let value = HeaderValue::from_str(&value).expect("digits are a header value");
+            let value = HeaderValue::from_str(&value).expect("digits are a valid header value");
             headers.insert(HeaderName::from_static(name), value);
         }
     }

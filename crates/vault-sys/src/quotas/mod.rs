@@ -63,11 +63,11 @@ fn request_fields() -> Vec<Field> {
 pub(super) fn routes() -> Vec<(&'static str, At)> {
     use Action::{Delete, Info, List, Put};
     let all = || {
-        At::new("The names of all quotas.")
+        At::new("Lists the rate limit quotas.")
             .list(List, list)
             .only_in_root()
     };
-    let one = At::new("A quota: how many requests of one source are served in an interval.")
+    let one = At::new("A rate limit quota: how many requests one client address may make per interval.")
         .read(Info, read)
         .write(Put, write)
         .delete(Delete, delete)
@@ -171,7 +171,7 @@ async fn scope(call: &Call, fields: &Fields) -> Result<Scope, Refusal> {
     if path.is_empty() {
         if !role.is_empty() {
             return Err(invalid(
-                "a role goes with the path of a way to log in that has roles: auth/approle",
+                "a role-based quota needs the path of an auth method that has roles, such as auth/approle",
             ));
         }
         return Ok(Scope {

@@ -114,7 +114,7 @@ const PATHS_MAX: usize = 1_024;
 const PATH_BYTES_MAX: usize = 64 * 1024;
 
 pub(super) fn route() -> (&'static str, At) {
-    let at = At::new("What holds for all quotas.")
+    let at = At::new("The settings for all quotas.")
         .read(Action::Info, read)
         .write(Action::Put, write)
         .fields(&SETTINGS.fields())
@@ -144,7 +144,7 @@ async fn write(call: Call, body: Body) -> Result<Answer, Refusal> {
         let bytes: usize = paths.iter().map(String::len).sum();
         if paths.len() > PATHS_MAX || bytes > PATH_BYTES_MAX {
             let reason = format!(
-                "there are more than {PATHS_MAX}, or more than {} KiB",
+                "it has more than {PATHS_MAX} paths, or more than {} KiB",
                 PATH_BYTES_MAX / 1024
             );
             return Err(Refusal::field(name, reason));

@@ -153,7 +153,7 @@ fn zipped(bytes: &[u8]) -> Vec<u8> {
     zipped.extend(HEADER);
     let mut stored = bytes.chunks(usize::from(u16::MAX)).peekable();
     while let Some(block) = stored.next() {
-        let length = u16::try_from(block.len()).expect("it was cut so");
+        let length = u16::try_from(block.len()).expect("chunks have at most u16::MAX bytes");
         zipped.push(u8::from(stored.peek().is_none()));
         zipped.extend(length.to_le_bytes());
         zipped.extend((!length).to_le_bytes());
@@ -203,7 +203,7 @@ mod tests {
     #[test]
     fn an_interrupted_archive_has_no_checksums() {
         let has_sums = |archive: Vec<u8>| archive.windows(10).any(|bytes| bytes == b"SHA256SUMS");
-        let broken = || Err(io::Error::other("as the test wants"));
+        let broken = || Err(io::Error::other("injected failure"));
         assert!(has_sums(archive(vec![part(1)])));
         assert!(!has_sums(archive(vec![part(1), broken()])));
         let mut broken = Archive::new(vec![part(1), broken()].into_iter());

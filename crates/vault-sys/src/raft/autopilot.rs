@@ -41,7 +41,10 @@ pub(super) async fn configuration(call: Call) -> Result<Answer, Refusal> {
 }
 
 pub async fn refuse() -> Refusal {
-    invalid("no member is removed by itself, and by what it is told to be healthy cannot be changed")
+    invalid(
+        "the autopilot configuration cannot be changed: its health thresholds are fixed, and members \
+         are never removed automatically",
+    )
 }
 
 fn shown(StandingMembers { raft, standing }: &StandingMembers) -> Value {

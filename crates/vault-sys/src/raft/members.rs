@@ -45,7 +45,8 @@ pub(super) async fn list(call: Call) -> Result<Answer, Refusal> {
     };
     let servers: Vec<Value> = raft.members.iter().map(shown).collect();
     let shown = json!({ "config": { "index": 0, "servers": servers } });
-    let unsure = (!members.are_confirmed).then(|| "this node may not know the last change yet".to_owned());
+    let unsure = (!members.are_confirmed)
+        .then(|| "this node may not have the latest membership change yet".to_owned());
     let warnings: Vec<String> = unsure.into_iter().collect();
     Ok(envelope::answer_with_warnings(&call.caller, &shown, &warnings))
 }
@@ -67,7 +68,7 @@ pub(super) async fn promote(call: Call, body: Body) -> Result<Answer, Refusal> {
 }
 
 pub(super) async fn refuse_to_demote() -> Refusal {
-    invalid("a member that votes goes on to: remove it, and let it in again with an empty data directory")
+    invalid("a voter cannot be demoted: remove it, and add it again with an empty data directory")
 }
 
 fn meant(body: &Body) -> Result<Zeroizing<String>, Refusal> {
@@ -79,8 +80,9 @@ fn meant(body: &Body) -> Result<Zeroizing<String>, Refusal> {
 /// Explains how to add a node. It needs no token, because a joining node has none.
 pub(crate) async fn join() -> Refusal {
     invalid(
-        "nodes do not join by this call: start the node with an empty data directory and a configuration that lists the \
-         cluster's nodes, then let it in by `conclave cluster add NAME` and `conclave cluster promote NAME`",
+        "nodes do not join through this endpoint: start the node with an empty data directory and a \
+         configuration that lists the cluster's nodes, then run `conclave cluster add NAME` and \
+         `conclave cluster promote NAME`",
     )
 }
 

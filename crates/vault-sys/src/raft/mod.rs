@@ -18,7 +18,11 @@ use conclave_cluster::model::Action::Operate;
 use conclave_vault::routes::{At, Field, Kind, RouteOptions, field};
 
 pub(super) fn routes() -> Vec<(&'static str, At)> {
-    const MEMBER: [Field; 1] = [field("server_id", Kind::Text, "Which one: its name, or its id.")];
+    const MEMBER: [Field; 1] = [field(
+        "server_id",
+        Kind::Text,
+        "The member's node name or Raft ID.",
+    )];
     vec![
         (
             "/sys/storage/raft/configuration",
@@ -35,40 +39,40 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
         ),
         (
             "/sys/storage/raft/promote",
-            At::new("Lets a member vote.")
+            At::new("Promotes a learner to a voter.")
                 .write(Operate, members::promote)
                 .fields(&MEMBER)
                 .only_in_root(),
         ),
         (
             "/sys/storage/raft/demote",
-            At::new("Nothing: a member that votes goes on to.")
+            At::new("Not supported: a voter cannot be demoted.")
                 .write(Operate, members::refuse_to_demote)
                 .fields(&MEMBER)
                 .only_in_root(),
         ),
         (
             JOIN,
-            At::new("Nothing: it says how a node joins.")
+            At::new("Not supported: the error explains how to add a node.")
                 .write(Operate, join)
                 .with_options(RouteOptions::LOGIN),
         ),
         (
             "/sys/storage/raft/autopilot/state",
-            At::new("How the members stand, as the leader knows them.")
+            At::new("The health of the members, as the leader sees it.")
                 .read(Operate, autopilot::state)
                 .only_in_root(),
         ),
         (
             "/sys/storage/raft/autopilot/configuration",
-            At::new("By what a member is told to be healthy. It cannot be changed.")
+            At::new("The health thresholds for members. They cannot be changed.")
                 .read(Operate, autopilot::configuration)
                 .write(Operate, autopilot::refuse)
                 .only_in_root(),
         ),
         (
             "/sys/storage/raft/snapshot",
-            At::new("A backup of the whole cluster, in the archive that Vault's clients save.")
+            At::new("Downloads a backup of the whole cluster, in Vault's snapshot format.")
                 .read(Operate, snapshot::save)
                 .write(Operate, snapshot::refuse)
                 .with_options(RouteOptions::FILE_BODY)
@@ -76,7 +80,7 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
         ),
         (
             "/sys/storage/raft/snapshot-force",
-            At::new("Nothing: it says how a backup is restored.")
+            At::new("Not supported: the error explains how to restore a backup.")
                 .write(Operate, snapshot::refuse)
                 .with_options(RouteOptions::FILE_BODY)
                 .only_in_root(),

@@ -29,6 +29,7 @@ pub(super) async fn save(headers: HeaderMap, call: Call) -> Result<Answer, Refus
 
 pub async fn refuse() -> Refusal {
     invalid(
-        "a cluster is restored while its nodes are stopped, on the machine of the first: `conclave restore SNAPSHOT`",
+        "a running cluster cannot be restored: stop all nodes, and run `conclave restore SNAPSHOT` on \
+         the first node's host",
     )
 }

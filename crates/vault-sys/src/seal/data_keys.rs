@@ -22,9 +22,9 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
             .with_options(RouteOptions::REQUIRES_SUDO)
             .only_in_root()
     };
-    let next = "Begins with another key for secrets, and seals all anew with it, a few at a time.";
+    let next = "Rotates the data key, and re-encrypts all secrets with it in the background.";
     let configured = || {
-        At::new("That keys change only when somebody says so.")
+        At::new("The settings for automatic key rotation, which is not supported.")
             .read(Operate, config)
             .write(Operate, configure)
             .fields(&CONFIG)
@@ -34,7 +34,7 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
     vec![
         (
             "/sys/key-status",
-            At::new("Which key secrets are sealed with, and since when.")
+            At::new("The term and installation time of the current data key.")
                 .read(Operate, status)
                 .only_in_root(),
         ),
@@ -42,7 +42,10 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
         ("/sys/rotate/keyring", rotated(next)),
         (
             "/sys/rotate/root",
-            rotated("The same, which changes the key over all keys too. The shares stay as they are."),
+            rotated(
+                "Like `sys/rotate`, which also rotates the key that protects the keyring. The unseal \
+                 keys do not change.",
+            ),
         ),
         ("/sys/rotate/config", configured()),
         ("/sys/rotate/keyring/config", configured()),
@@ -53,11 +56,21 @@ const CONFIG: [Field; 3] = [
     field(
         "enabled",
         Kind::Flag,
-        "Whether keys change by themselves: they do not.",
+        "Must be false: keys are not rotated automatically.",
     )
     .rejected_by_handler(),
-    field("interval", Kind::Duration, "After how long: never.").rejected_by_handler(),
-    field("max_operations", Kind::Integer, "After how many writes: never.").rejected_by_handler(),
+    field(
+        "interval",
+        Kind::Duration,
+        "Must be 0: keys are not rotated on a schedule.",
+    )
+    .rejected_by_handler(),
+    field(
+        "max_operations",
+        Kind::Integer,
+        "Must be 0: keys are not rotated after a number of writes.",
+    )
+    .rejected_by_handler(),
 ];
 
 /// `encryptions` is always 0. Vault counts them to rotate a key before its nonces may repeat; the 192-bit nonces used here
@@ -97,7 +110,7 @@ async fn configure(body: Body) -> Result<Answer, Refusal> {
         None => Ok(Answer::empty(StatusCode::NO_CONTENT)),
         Some((name, _)) => Err(Refusal::field(
             name,
-            "keys do not change by themselves here: `vault operator rotate` changes them, from a timer if you like",
+            "automatic key rotation is not supported: run `vault operator rotate`, for example from a timer",
         )),
     }
 }

@@ -15,7 +15,7 @@ use tokio::task::spawn_blocking;
 pub(super) const PGP_KEYS: Field = field(
     "pgp_keys",
     Kind::Texts,
-    "The PGP keys of those who are to have the shares, one each, as `gpg --export` writes them, in base64. Each share is \
+    "One PGP key for each unseal key, as `gpg --export` writes it, in base64. Each unseal key is \
      encrypted for its holder.",
 );
 
@@ -28,7 +28,7 @@ pub(super) async fn dealing(fields: &Fields, sharing: Sharing) -> Result<Dealing
     // Check the count first, because parsing a key is slow.
     if supplied.len() != usize::from(sharing.shares()) {
         let reason = format!(
-            "there must be one for each share: {} are wanted, and there are {} keys",
+            "there must be one for each share: {} shares were requested, but {} keys were given",
             sharing.shares(),
             supplied.len()
         );
@@ -51,13 +51,13 @@ async fn read(name: &'static str, supplied: Vec<String>) -> Result<Vec<PgpKey>, 
     let reading = spawn_blocking(in_current_span(move || {
         let keys = supplied.iter().enumerate().map(|(at, supplied)| {
             let refused = |reason: String| Refusal::field(name, format!("key {}: {reason}", at + 1));
-            let bytes = bytes_of(supplied).ok_or_else(|| refused("it is no base64".to_owned()))?;
+            let bytes = bytes_of(supplied).ok_or_else(|| refused("it is not valid base64".to_owned()))?;
             PgpKey::read(&bytes).map_err(|error| refused(error.to_string()))
         });
         keys.collect()
     }));
     let read = reading.await;
-    read.unwrap_or_else(|_| Err(invalid(format!("{name}: a key cannot be read"))))
+    read.unwrap_or_else(|_| Err(invalid(format!("{name}: a key cannot be parsed"))))
 }
 
 /// Ignores white space, because the `base64` command wraps lines.

@@ -22,9 +22,13 @@ use serde_json::json;
 
 pub(super) fn routes() -> Vec<(&'static str, At)> {
     use Action::Operate;
-    const NONCE: Field = field("nonce", Kind::Text, "The nonce that came when it was begun.");
+    const NONCE: Field = field(
+        "nonce",
+        Kind::Text,
+        "The nonce that was returned when the attempt was started.",
+    );
     let begun = || {
-        At::new("How far another seal key is; a write begins with one, and a deletion gives it up.")
+        At::new("The progress of a rekey. A write starts one, and a delete cancels it.")
             .read(Operate, status)
             .write(Operate, begin)
             .delete(Operate, cancel)
@@ -34,24 +38,34 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
                 field(
                     "require_verification",
                     Kind::Flag,
-                    "Whether the new shares count only once enough of them came back.",
+                    "Whether the new unseal keys take effect only after a threshold of them was \
+                     submitted for verification.",
                 ),
                 field(
                     AFTER_LEAK,
                     Kind::Flag,
-                    "Whether the keys behind are replaced too, since the present shares may be known to others. Wants \
-                     `require_verification`.",
+                    "Whether the keys behind the seal key are replaced too, because the current unseal \
+                     keys may have leaked. Requires `require_verification`.",
                 ),
                 PGP_KEYS,
-                field("backup", Kind::Flag, "Shares are kept nowhere, encrypted ones neither.").rejected_by_handler(),
-                field("nonce", Kind::Text, "If given, a deletion cancels only the rekey that has this nonce."),
+                field(
+                    "backup",
+                    Kind::Flag,
+                    "Not supported: unseal keys are never stored, not even encrypted.",
+                )
+                .rejected_by_handler(),
+                field(
+                    "nonce",
+                    Kind::Text,
+                    "If given, a deletion cancels only the rekey that has this nonce.",
+                ),
                 field("stored_shares", Kind::Integer, "It has no effect.").informational(),
             ])
             .with_options(ATTEMPT_OPTIONS)
             .only_in_root()
     };
     let updated = || {
-        At::new("Takes a share of the present seal key; the last one gives the new shares.")
+        At::new("Submits a current unseal key. The response to the last one has the new unseal keys.")
             .write(Operate, update)
             .fields(&[KEY, NONCE])
             .with_options(UPDATE_OPTIONS)
@@ -59,7 +73,8 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
     };
     let verified = || {
         At::new(
-            "Takes back a new share; with the last one they are in force. A deletion begins anew with that.",
+            "Submits a new unseal key for verification. The last one puts them into effect, and a \
+             delete restarts the verification.",
         )
         .read(Operate, verification)
         .write(Operate, verify)
@@ -69,14 +84,14 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
         .only_in_root()
     };
     let backed_up = || {
-        At::new("Nothing: shares are kept nowhere.")
+        At::new("Not supported: unseal keys are never stored.")
             .read(Operate, backup)
             .delete(Operate, delete_backup)
             .with_options(RouteOptions::UNAUDITED)
             .only_in_root()
     };
     let recovery = || {
-        let about = "Nothing: there are no recovery keys.";
+        let about = "Not supported: there are no recovery keys.";
         At::anything(about, Operate, no_recovery_keys).with_options(RouteOptions::UNAUDITED)
     };
     vec![
@@ -135,7 +150,8 @@ async fn begin(holder: ShareHolder, body: Body) -> Result<Answer, Refusal> {
     if fields.flag("backup")?.unwrap_or(false) {
         return Err(Refusal::field(
             "backup",
-            "shares are kept nowhere, encrypted ones neither: with `require_verification` they count only once they came back",
+            "unseal keys are never stored, not even encrypted; use `require_verification` so that the \
+             new keys take effect only after they were submitted once",
         ));
     }
     let is_verified = fields.flag("require_verification")?.unwrap_or(false);
@@ -146,8 +162,8 @@ async fn begin(holder: ShareHolder, body: Body) -> Result<Answer, Refusal> {
         (false, true) => {
             return Err(Refusal::field(
                 AFTER_LEAK,
-                "it wants `require_verification`: only the new shares open the nodes from then on, so that people must have \
-                 them before",
+                "it requires `require_verification`: afterwards only the new unseal keys unseal the \
+                 nodes, so their holders must have them first",
             ));
         }
     };
@@ -261,10 +277,12 @@ async fn delete_backup() -> Answer {
 }
 
 fn not_shared() -> Refusal {
-    invalid("a key file opens this cluster, not shares: `conclave seal rekey` replaces its key")
+    invalid(
+        "this cluster is unsealed by a key file, not by shares; use `conclave seal rekey` to replace its key",
+    )
 }
 
 /// Recovery keys belong to auto-unseal, which is not supported.
 async fn no_recovery_keys() -> Refusal {
-    invalid("recovery keys are not supported: shares open this cluster, or a key file")
+    invalid("recovery keys are not supported: a cluster is unsealed by Shamir shares or by a key file")
 }

@@ -34,16 +34,21 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
     const OTP: Field = field(
         "otp",
         Kind::Text,
-        "What hides the token: 26 characters or more. One is made and answered where none is said.",
+        "The one-time password that encodes the token, at least 26 characters. By default, one is \
+         generated and returned.",
     );
     const FOR_KEY: Field = field(
         PGP_KEY,
         Kind::Text,
-        "In place of `otp`: the PGP key of whoever is to have the token, as `gpg --export` writes it, in base64.",
+        "Instead of `otp`: the PGP key to encrypt the token for, as `gpg --export` writes it, in base64.",
     );
-    const NONCE: Field = field("nonce", Kind::Text, "The nonce that came when it was begun.");
+    const NONCE: Field = field(
+        "nonce",
+        Kind::Text,
+        "The nonce that was returned when the attempt was started.",
+    );
     let begun = || {
-        At::new("How far a root token is; a write begins with one, and a deletion gives it up.")
+        At::new("The progress of a root token generation. A write starts one, and a delete cancels it.")
             .read(Operate, attempt)
             .write(Operate, begin)
             .delete(Operate, cancel)
@@ -53,7 +58,8 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
     };
     let updated = || {
         At::new(
-            "Takes a share of the seal key; the last one gives the token, hidden by the one-time password or encrypted.",
+            "Submits an unseal key. The response to the last one has the token, encoded with the \
+             one-time password or encrypted.",
         )
         .write(Operate, update)
         .fields(&[KEY, NONCE])
@@ -67,10 +73,10 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
         ("/sys/generate-root-token/update", updated()),
         (
             "/sys/decode-token",
-            At::new("The token that a one-time password hides.")
+            At::new("Decodes a root token with its one-time password.")
                 .write(Action::Info, decode)
                 .fields(&[
-                    field("encoded_token", Kind::Text, "The token as it was answered."),
+                    field("encoded_token", Kind::Text, "The encoded token."),
                     field("otp", Kind::Text, "The one-time password."),
                 ])
                 .with_options(UPDATE_OPTIONS),
@@ -151,7 +157,7 @@ async fn wanted(fields: &Fields) -> Result<(NewRootToken, Option<Zeroizing<Strin
     if let Some(key) = pgp::key(fields, PGP_KEY).await? {
         return match otp {
             None => Ok((NewRootToken::EncryptedFor(Arc::new(key)), None)),
-            Some(_) => Err(Refusal::field(PGP_KEY, "there can be one or `otp`, not both")),
+            Some(_) => Err(Refusal::field(PGP_KEY, "specify either this or `otp`, not both")),
         };
     }
     match otp {
@@ -229,17 +235,21 @@ async fn decode(holder: ShareHolder, body: Body) -> Result<Answer, Refusal> {
     let encoded = encoded.ok_or_else(|| {
         Refusal::field(
             "encoded_token",
-            "it is no token that a one-time password of that length hides",
+            "it is not valid base64, or its length does not match the one-time password",
         )
     })?;
     let token = hidden(&encoded, otp.as_bytes());
     let token = str::from_utf8(&token).ok().filter(|token| token.is_ascii());
-    let token = token.ok_or_else(|| Refusal::field("otp", "another one hides the token"))?;
+    let token = token
+        .ok_or_else(|| Refusal::field("otp", "the token was encoded with a different one-time password"))?;
     Ok(envelope::answer(&holder.caller, &DecodedToken { token }))
 }
 
 fn not_shared() -> Refusal {
-    invalid("a key file opens this cluster, not shares: `conclave vault root-token` makes a root token")
+    invalid(
+        "this cluster is unsealed by a key file, not by shares; use `conclave vault root-token` to \
+         create a root token",
+    )
 }
 
 #[cfg(test)]

@@ -14,16 +14,19 @@ use std::fmt::Write;
 use zeroize::Zeroizing;
 
 /// The field that holds an unseal key.
-pub(super) const KEY: Field = field("key", Kind::Text, "A share, in hexadecimal digits or in base64.");
+pub(super) const KEY: Field = field("key", Kind::Text, "An unseal key, in hexadecimal or base64.");
 
 /// The fields that say how the seal key is split.
 pub(super) const SECRET_SHARES: Field = field(
     "secret_shares",
     Kind::Integer,
-    "Into how many shares the key is dealt.",
+    "The number of shares to split the seal key into.",
 );
-pub(super) const SECRET_THRESHOLD: Field =
-    field("secret_threshold", Kind::Integer, "How many of them are needed.");
+pub(super) const SECRET_THRESHOLD: Field = field(
+    "secret_threshold",
+    Kind::Integer,
+    "The number of shares that are needed to unseal.",
+);
 
 /// Parses the unseal key in a request.
 pub(super) fn from_request(fields: &Fields) -> Result<Share, Refusal> {
@@ -132,7 +135,7 @@ pub(super) fn refused(edge: &Edge, caller: &Caller, error: SharesError) -> Refus
             Refusal::field(KEY.name, error)
         }
         ShareError::Seal(error) => error.into(),
-        ShareError::NotInitialised => invalid("Vault is not initialized: `vault operator init` does that"),
+        ShareError::NotInitialised => invalid("Vault is not initialized: run `vault operator init`"),
         ShareError::AlreadyInitialised => invalid("Vault is already initialized"),
         error => invalid(error.to_string()),
     }

@@ -28,7 +28,7 @@ use std::sync::Arc;
 pub(super) fn routes() -> Vec<(&'static str, At)> {
     vec![(
         "/sys/seal",
-        At::new("Closes this node: it forgets its keys, and answers nothing until it is opened again.")
+        At::new("Seals this node. It discards its keys and serves no secrets until it is unsealed.")
             .write(Action::Operate, seal)
             .with_options(RouteOptions::REQUIRES_SUDO)
             .only_in_root(),
@@ -43,16 +43,26 @@ pub(crate) const INIT_FIELDS: [Field; 8] = [
     field(
         TOKEN_PGP_KEY,
         Kind::Text,
-        "The PGP key of whoever is to have the root token, written the same way.",
+        "The PGP key to encrypt the root token for, in the same form as `pgp_keys`.",
     ),
     field(
         "recovery_shares",
         Kind::Integer,
-        "There are no recovery keys here.",
+        "Not supported: there are no recovery keys.",
     )
     .rejected_by_handler(),
-    field("recovery_threshold", Kind::Integer, "The same.").rejected_by_handler(),
-    field("recovery_pgp_keys", Kind::Texts, "The same.").rejected_by_handler(),
+    field(
+        "recovery_threshold",
+        Kind::Integer,
+        "Not supported: there are no recovery keys.",
+    )
+    .rejected_by_handler(),
+    field(
+        "recovery_pgp_keys",
+        Kind::Texts,
+        "Not supported: there are no recovery keys.",
+    )
+    .rejected_by_handler(),
     field("stored_shares", Kind::Integer, "It has no effect.").informational(),
 ];
 
@@ -81,8 +91,8 @@ pub(crate) async fn initialise(
     match edge.operator.shared_seal() {
         None => {
             return Err(invalid(
-                "Vault is already initialized: a key file opens this cluster, so that it has no shares. Its first root \
-                 token comes from `conclave vault root-token`",
+                "Vault is already initialized: this cluster is unsealed by a key file, so it has no \
+                 unseal keys. Create its first root token with `conclave vault root-token`",
             ));
         }
         // Reject early, so that anonymous callers cannot make an initialized node parse PGP keys.
@@ -142,9 +152,14 @@ pub(crate) const UNSEAL_FIELDS: [Field; 3] = [
     field(
         "reset",
         Kind::Flag,
-        "Forgets the shares that were entered from the same address.",
+        "Discards the unseal keys that were submitted from the same address.",
     ),
-    field("migrate", Kind::Flag, "There is no other seal to move from.").rejected_by_handler(),
+    field(
+        "migrate",
+        Kind::Flag,
+        "Not supported: there is no other seal type to migrate from.",
+    )
+    .rejected_by_handler(),
 ];
 
 /// Accepts an unseal key, or with `reset` discards those that came from the same address.
@@ -157,8 +172,9 @@ pub(crate) async fn unseal(
     fields.check(&UNSEAL_FIELDS)?;
     if edge.operator.shared_seal().is_none() {
         return Err(invalid(
-            "a key file opens this node, not shares: once the file can be read, `conclave seal retry` or a restart unseals \
-             the node, and `conclave seal status` says what is wrong with it",
+            "this node is unsealed by a key file, not by shares: once the file is readable, run \
+             `conclave seal retry` or restart the node; `conclave seal status` reports what is wrong \
+             with the file",
         ));
     }
     if fields.flag("migrate")?.unwrap_or(false) {

@@ -78,7 +78,7 @@ impl Codec for Count {
 
     fn parse(fields: &Fields, name: &'static str) -> Result<Option<u32>, Refusal> {
         let out_of_range =
-            |_| Refusal::field(name, format!("{name:?} cannot be negative, nor above 4294967295"));
+            |_| Refusal::field(name, format!("{name:?} cannot be negative or above 4294967295"));
         let count = fields.integer(name)?;
         count
             .map(|count| u32::try_from(count).map_err(out_of_range))
@@ -120,7 +120,9 @@ impl Metadata {
     const VALUE_BYTES_MAX: usize = 512;
 
     /// Why metadata can be invalid.
-    pub(crate) const LIMITS: &'static str = "there may be 64 pairs, with keys of 1 to 128 bytes and values of at most 512, and no control characters";
+    pub(crate) const LIMITS: &'static str = "\
+        it can have at most 64 pairs, with keys of 1 to 128 bytes, values of at most 512 bytes, and no \
+        control characters";
 
     pub(crate) fn is_valid(pairs: &BTreeMap<String, String>) -> bool {
         let fits = |text: &str, bytes_max: usize| text.len() <= bytes_max && !text.contains(char::is_control);

@@ -18,7 +18,7 @@ const VERSIONS_MAX: usize = 4_096;
 impl Fields {
     /// Parses a list of strings, or one comma-separated string.
     pub fn strings(&self, name: &'static str) -> Result<Option<Vec<String>>, Refusal> {
-        let wrong = || Refusal::field(name, "it must be a list of texts");
+        let wrong = || Refusal::field(name, "it must be a list of strings");
         let text = match self.text(name) {
             None | Some("null") => return Ok(None),
             Some(text) => text,
@@ -95,7 +95,7 @@ impl Fields {
             let (key, value) = text.split_once('=')?;
             Some((key.trim().to_owned(), value.trim().to_owned()))
         };
-        let wrong = || Refusal::field(name, "it must be an object of texts, or texts like key=value");
+        let wrong = || Refusal::field(name, "it must be an object of strings, or strings like key=value");
         let pairs: Option<BTreeMap<String, String>> = texts.iter().map(pair).collect();
         pairs.map(Some).ok_or_else(wrong)
     }
@@ -114,7 +114,7 @@ impl Fields {
                 "true" => Some("1".to_owned()),
                 "false" => Some("0".to_owned()),
                 value if value.starts_with(['{', '[']) => {
-                    return Err(Refusal::field(name, "each value must be a text"));
+                    return Err(Refusal::field(name, "each value must be a string"));
                 }
                 // A number is taken as written.
                 value => {

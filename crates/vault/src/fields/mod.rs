@@ -72,7 +72,7 @@ impl<const LENGTH: usize> FieldSource for [u8; LENGTH] {
 
 /// `{}`.
 pub(crate) fn empty_object() -> Object {
-    Object::parse(b"{}").expect("it is an object")
+    Object::parse(b"{}").expect("the literal is a JSON object")
 }
 
 /// Parses a JSON body with at most `values_max` values. `None`: it is empty.
@@ -136,7 +136,7 @@ impl Fields {
             None | Some("null") => Ok(None),
             Some(text) => plain(text)
                 .map(Some)
-                .ok_or_else(|| Refusal::field(name, "it must be a text")),
+                .ok_or_else(|| Refusal::field(name, "it must be a string")),
         }
     }
 

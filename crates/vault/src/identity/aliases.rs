@@ -52,11 +52,11 @@ const FIELDS: [Field; 8] = [
 
 pub(super) fn routes() -> Vec<(&'static str, At)> {
     use Action::{Delete, Info, List, Put};
-    let ids = || At::new("The ids of all aliases of entities.").list(List, list);
+    let ids = || At::new("Lists the IDs of all entity aliases.").list(List, list);
     vec![
         (
             "/identity/entity-alias",
-            At::new("Says how a way to log in calls an entity.")
+            At::new("Creates or updates an entity alias.")
                 .write(Put, write)
                 .fields(&FIELDS),
         ),
@@ -64,7 +64,7 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
         ("/identity/entity-alias/id/", ids()),
         (
             "/identity/entity-alias/id/{id}",
-            At::new("How one way to log in calls an entity.")
+            At::new("An entity alias: an entity's name at one auth mount.")
                 .read(Info, read)
                 .write(Put, write_by_id)
                 .delete(Delete, delete)

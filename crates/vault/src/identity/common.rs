@@ -54,7 +54,7 @@ impl Call {
         let after = match query::parameter(query, "after").filter(|after| !after.is_empty()) {
             None => None,
             Some(supplied) => {
-                let nobody = || Refusal::field("after", "there is none of this name");
+                let nobody = || Refusal::field("after", "it matches no existing item");
                 Some(after(supplied).await?.ok_or_else(nobody)?)
             }
         };
@@ -62,7 +62,7 @@ impl Call {
         let page = page(&self.edge, self.home(), after, limit, pick, self.deadline()).await?;
         if page.has_more && wanted.is_none() {
             let reason =
-                format!("there are more than {LISTED_MAX}: ask for so many, and after which one (`after`)");
+                format!("the list has more than {LISTED_MAX} items: paginate with `limit` and `after`");
             return Err(Refusal::field("limit", reason));
         }
         let mut listed: Vec<ListItem> = page.picked.into_iter().flatten().collect();

@@ -63,13 +63,13 @@ fn request_fields() -> Vec<Field> {
 
 pub(super) fn routes() -> Vec<(&'static str, At)> {
     use Action::{Delete, Info, List, Put};
-    const ONE: &str = "Somebody, however they log in.";
-    let ids = || At::new("The ids of all entities.").list(List, list_ids);
-    let names = || At::new("The names of all entities.").list(List, list_names);
+    const ONE: &str = "An entity: a user or application, across all auth methods.";
+    let ids = || At::new("Lists the IDs of all entities.").list(List, list_ids);
+    let names = || At::new("Lists the names of all entities.").list(List, list_names);
     vec![
         (
             "/identity/entity",
-            At::new("Makes an entity, or changes one.")
+            At::new("Creates or updates an entity.")
                 .write(Put, write)
                 .fields(&request_fields()),
         ),
@@ -95,9 +95,9 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
         ),
         (
             "/identity/entity/batch-delete",
-            At::new("Takes several entities away.")
+            At::new("Deletes several entities.")
                 .write(Delete, delete_several)
-                .fields(&[field("entity_ids", Kind::Texts, "Their ids.")]),
+                .fields(&[field("entity_ids", Kind::Texts, "The IDs of the entities.")]),
         ),
     ]
 }
@@ -282,7 +282,7 @@ async fn delete_several(call: Call, body: Body) -> Result<Answer, Refusal> {
         return Err(invalid("missing entity ids to delete"));
     }
     if ids.iter().any(|id| !validation::is_name(id)) {
-        return Err(Refusal::field("entity_ids", "one of them is no id"));
+        return Err(Refusal::field("entity_ids", "it contains an invalid ID"));
     }
     if ids.len() > NAMED_MAX {
         return Err(Refusal::field(

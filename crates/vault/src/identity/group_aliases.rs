@@ -36,11 +36,11 @@ const FIELDS: [Field; 4] = [
 
 pub(super) fn routes() -> Vec<(&'static str, At)> {
     use Action::{Delete, Info, List, Put};
-    let ids = || At::new("The ids of all aliases of groups.").list(List, list);
+    let ids = || At::new("Lists the IDs of all group aliases.").list(List, list);
     vec![
         (
             "/identity/group-alias",
-            At::new("Says how a way to log in calls a group.")
+            At::new("Creates or updates a group alias.")
                 .write(Put, write)
                 .fields(&FIELDS),
         ),
@@ -48,7 +48,7 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
         ("/identity/group-alias/id/", ids()),
         (
             "/identity/group-alias/id/{id}",
-            At::new("How one way to log in calls a group.")
+            At::new("A group alias: an external group's name at one auth mount.")
                 .read(Info, read)
                 .write(Put, write_by_id)
                 .delete(Delete, delete)

@@ -69,13 +69,13 @@ fn request_fields() -> Vec<Field> {
 
 pub(super) fn routes() -> Vec<(&'static str, At)> {
     use Action::{Delete, Info, List, Put};
-    const ONE: &str = "Several entities, and what all of them may do.";
-    let ids = || At::new("The ids of all groups.").list(List, list_ids);
-    let names = || At::new("The names of all groups.").list(List, list_names);
+    const ONE: &str = "A group of entities, and the policies that its members have.";
+    let ids = || At::new("Lists the IDs of all groups.").list(List, list_ids);
+    let names = || At::new("Lists the names of all groups.").list(List, list_names);
     vec![
         (
             "/identity/group",
-            At::new("Makes a group, or changes one.")
+            At::new("Creates or updates a group.")
                 .write(Put, write)
                 .fields(&request_fields()),
         ),
@@ -335,7 +335,7 @@ impl GroupRequest {
                 group.is_external = supplied == "external";
             }
             Some("internal" | "external") => return invalid("group type cannot be changed"),
-            Some(_) => return invalid("invalid group type: it is internal or external"),
+            Some(_) => return invalid("invalid group type: it must be internal or external"),
         }
         if let Some(name) = &self.name {
             if groups.by_name(name).is_some_and(|other| other.id != group.id) {

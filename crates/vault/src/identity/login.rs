@@ -93,11 +93,11 @@ impl LoginAlias<'_> {
             return invalid("missing name in alias");
         }
         if self.groups.len() > GROUPS_MAX {
-            return invalid("the login says more than 1024 groups");
+            return invalid("the login reports more than 1024 groups");
         }
         let mut names = self.groups.iter().map(String::as_str).chain([self.name]);
         if names.any(|name| name.len() > NAME_BYTES_MAX) {
-            return invalid("a name that the login says has more than 1024 bytes");
+            return invalid("an alias or group name of the login has more than 1024 bytes");
         }
         Ok(())
     }

@@ -18,22 +18,26 @@ use conclave_cluster::model::Action;
 
 pub(super) fn routes() -> Vec<(&'static str, At)> {
     const FIELDS: [Field; 5] = [
-        field("id", Kind::Text, "Its id."),
+        field("id", Kind::Text, "Its ID."),
         field("name", Kind::Text, "Its name."),
-        field("alias_id", Kind::Text, "The id of an alias."),
-        field("alias_name", Kind::Text, "How a way to log in calls it."),
-        field("alias_mount_accessor", Kind::Text, "Which way that is."),
+        field("alias_id", Kind::Text, "The ID of an alias."),
+        field("alias_name", Kind::Text, "The name of an alias."),
+        field(
+            "alias_mount_accessor",
+            Kind::Text,
+            "The accessor of that alias's auth mount.",
+        ),
     ];
     vec![
         (
             "/identity/lookup/entity",
-            At::new("Finds an entity by one of these.")
+            At::new("Finds an entity by ID, name or alias.")
                 .write(Action::Info, entity)
                 .fields(&FIELDS),
         ),
         (
             "/identity/lookup/group",
-            At::new("Finds a group by one of these.")
+            At::new("Finds a group by ID, name or alias.")
                 .write(Action::Info, group)
                 .fields(&FIELDS),
         ),

@@ -21,7 +21,7 @@ use conclave_service::operations::OperationError;
 use std::collections::BTreeSet;
 
 pub(super) fn routes() -> Vec<(&'static str, At)> {
-    let at = At::new("Makes several entities one.")
+    let at = At::new("Merges several entities into one.")
         .write(Action::Put, merge)
         .fields(&[
             field(

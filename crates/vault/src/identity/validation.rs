@@ -73,7 +73,7 @@ impl Codec for Policies {
             return Err(invalid("policies cannot contain root"));
         }
         if policies.len() > POLICIES_MAX || policies.iter().any(|policy| policy.len() > POLICY_BYTES_MAX) {
-            let reason = "there are more than 1024, or one has more than 512 bytes";
+            let reason = "it has more than 1024 policies, or a name with more than 512 bytes";
             return Err(Refusal::field(name, reason));
         }
         Ok(Some(policies))

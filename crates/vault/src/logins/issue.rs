@@ -42,7 +42,7 @@ pub fn issue<'a>(
             .sum::<usize>()
             > METADATA_BYTES_MAX
         {
-            let reason = format!("what is said of the login has more than {METADATA_BYTES_MAX} bytes");
+            let reason = format!("the login's metadata has more than {METADATA_BYTES_MAX} bytes");
             return Err(invalid(reason));
         }
         let deadline = edge.deadline();
@@ -57,7 +57,7 @@ pub fn issue<'a>(
         let account = format!("{}/{}", mount.accessor, plain(&who.alias));
         let named = |name: &str| {
             let principal = Principal::new(PrincipalKind::Token, name);
-            principal.expect("names are made short and plain")
+            principal.expect("sanitized names are valid principal names")
         };
         let caller = Caller {
             principal: named(&display_name),

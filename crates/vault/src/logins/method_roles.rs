@@ -38,8 +38,8 @@ pub trait MethodRole: Record + Clone + Default {
 /// Takes the list path without and with a trailing slash, then the path of one role.
 pub fn routes<R: MethodRole>([all, all_too, one]: [&'static str; 3]) -> Vec<(&'static str, At)> {
     use Action::{Delete, Info, List, Put};
-    let of_all = || At::new("The names of all roles.").list(List, records::list::<R>);
-    let of_one = At::new("A role, as which somebody logs in.")
+    let of_all = || At::new("Lists the roles.").list(List, records::list::<R>);
+    let of_one = At::new("A role that users or applications log in with.")
         .read(Info, read::<R>)
         .write(Put, write::<R>)
         .delete(Delete, delete::<R>)

@@ -303,8 +303,8 @@ impl Codec for PolicyNames {
             |policy: &String| policy.len() > POLICY_BYTES_MAX || policy.contains(char::is_control);
         match &policies {
             Some(policies) if policies.len() > POLICIES_MAX || policies.iter().any(is_invalid) => {
-                let reason = "a token has at most 256 policies, with names of at most 512 bytes and no control \
-                              characters";
+                let reason = "a token can have at most 256 policies, with names of at most 512 bytes and no \
+                     control characters";
                 Err(Refusal::field(name, reason))
             }
             _ => Ok(policies),

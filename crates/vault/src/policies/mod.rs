@@ -32,8 +32,8 @@ use write_request::PolicyWrite;
 /// The routes, which the `sys/` backend serves.
 pub fn routes() -> Vec<(&'static str, At)> {
     use Action::{Delete, Info, List, Put};
-    const ALL: &str = "The names of all policies.";
-    const ONE: &str = "A policy: what tokens that have it may do.";
+    const ALL: &str = "Lists the ACL policies.";
+    const ONE: &str = "An ACL policy: what tokens that have it may do.";
     let all = || At::new(ALL).list(List, list);
     let legacy_list = || At::new(ALL).read(List, list_legacy).list(List, list_legacy);
     vec![
@@ -246,7 +246,7 @@ fn name_to_write(supplied: &str, warnings: &mut Vec<String>) -> Result<String, R
     }
     if name.len() > NAME_BYTES_MAX || name.contains(char::is_control) {
         return Err(invalid(
-            "a policy's name has at most 512 bytes and no control characters",
+            "a policy's name can have at most 512 bytes and no control characters",
         ));
     }
     if matches!(name.as_str(), ROOT | RESPONSE_WRAPPING) {

@@ -80,8 +80,9 @@ impl StoredPolicy {
 
     pub(super) fn granted<'a>(&'a self, namespace: &'a NamespacePath) -> Result<Granted<'a>, OperationError> {
         let policy = self.policy.get_or_init(|| Policy::parse(&self.kept.text).ok());
-        let later =
-            || OperationError::Damaged("only a later version of Conclave understands a policy".to_owned());
+        let later = || {
+            OperationError::Damaged("a stored policy cannot be parsed by this version of Conclave".to_owned())
+        };
         Ok(Granted {
             policy: policy.as_ref().ok_or_else(later)?,
             namespace,

@@ -32,30 +32,34 @@ pub(super) const FIELDS: [Field; 8] = [
     field(
         "policy",
         Kind::Text,
-        "Its text, in HCL or JSON, or that in base64.",
+        "The policy in HCL or JSON, optionally in base64.",
     ),
     field(
         "rules",
         Kind::Text,
-        "The former name of `policy`, at the former path.",
+        "Deprecated name of `policy`, at `sys/policy` only.",
     ),
-    field(EXPIRATION, Kind::Text, "When it ends, as a time."),
-    field(TTL, Kind::Duration, "After how long it ends."),
+    field(EXPIRATION, Kind::Text, "The time at which the policy expires."),
+    field(
+        TTL,
+        Kind::Duration,
+        "The duration after which the policy expires.",
+    ),
     field(
         CAS,
         Kind::Integer,
-        "The version that has to be there; -1 for none.",
+        "The expected current version, or -1 if the policy must not exist.",
     ),
-    field(CAS_REQUIRED, Kind::Flag, "Whether each write has to say that."),
+    field(CAS_REQUIRED, Kind::Flag, "Whether each write needs `cas`."),
     field(
         ALLOWS_SLASHES,
         Kind::Flag,
-        "Whether what is filled into paths may have slashes.",
+        "Whether values substituted into templated paths may contain slashes.",
     ),
     field(
         ALLOWS_WILDCARDS,
         Kind::Flag,
-        "Whether what is filled into paths may have `*` and `+`.",
+        "Whether values substituted into templated paths may contain `*` and `+`.",
     ),
 ];
 const EXPIRATION: &str = "expiration";
@@ -221,7 +225,7 @@ mod tests {
     fn a_syntax_error_is_rejected_with_its_position() {
         let refused = wanted(r#"{"policy":"path \"a\" {\n  capabilities = [\"fly\"]\n}"}"#);
         let Err(Refusal::Operation(OperationError::Invalid(supplied))) = refused else {
-            panic!("it is no policy");
+            panic!("an invalid policy was accepted");
         };
         assert!(
             supplied.starts_with("failed to parse policy: line 2, column "),

@@ -123,7 +123,7 @@ pub(crate) async fn accessors(call: Call) -> Result<Answer, Refusal> {
 pub(super) async fn tidy(call: Call) -> Answer {
     envelope::accepted(
         &call.caller,
-        "There is nothing to tidy: tokens that ended go by themselves.",
+        "There is nothing to tidy: expired tokens are removed automatically.",
     )
 }
 

@@ -52,9 +52,8 @@ pub static BACKEND: Backend = Backend {
 
 fn routes() -> Vec<(&'static str, At)> {
     use Action::{Delete, Grant, Info, List, Put, Renew, Revoke};
-    let all_roles =
-        || At::new("The names of all roles by which tokens are made.").list(List, records::list::<TokenRole>);
-    const TOKEN: Field = field("token", Kind::Text, "What the token's holder presents.");
+    let all_roles = || At::new("Lists the token roles.").list(List, records::list::<TokenRole>);
+    const TOKEN: Field = field("token", Kind::Text, "The token.");
     const OWN_TOKEN: Field = field(
         "token",
         Kind::Text,
@@ -62,28 +61,32 @@ fn routes() -> Vec<(&'static str, At)> {
     )
     .informational();
     const ACCESSOR: Field = field("accessor", Kind::Text, "The token's accessor.");
-    const INCREMENT: Field = field("increment", Kind::Duration, "How long it is to live from now on.");
+    const INCREMENT: Field = field(
+        "increment",
+        Kind::Duration,
+        "The requested TTL, counted from now.",
+    );
     let accessors = || {
-        At::new("The accessors of all tokens.")
+        At::new("Lists the accessors of all tokens.")
             .list(List, lookup::accessors)
             .with_options(routes::RouteOptions::REQUIRES_SUDO)
     };
     vec![
         (
             "/token/create",
-            At::new("Makes a token that ends with the own one.")
+            At::new("Creates a child of the caller's token.")
                 .write(Grant, create::child)
                 .fields(&new_token::FIELDS),
         ),
         (
             "/token/create-orphan",
-            At::new("Makes a token that hangs on no other.")
+            At::new("Creates an orphan token, which has no parent.")
                 .write(Grant, create::orphan)
                 .fields(&new_token::FIELDS),
         ),
         (
             "/token/create/{role}",
-            At::new("Makes a token as a role says it.")
+            At::new("Creates a token from a role.")
                 .write(Grant, create::by_role)
                 .fields(&new_token::FIELDS),
         ),
@@ -91,7 +94,7 @@ fn routes() -> Vec<(&'static str, At)> {
         ("/token/roles/", all_roles()),
         (
             "/token/roles/{name}",
-            At::new("A role by which tokens are made.")
+            At::new("A token role, from which tokens are created.")
                 .read(Info, roles::read)
                 .write(Put, roles::write)
                 .delete(Delete, roles::delete)
@@ -102,11 +105,11 @@ fn routes() -> Vec<(&'static str, At)> {
         ),
         (
             "/token/tidy",
-            At::new("Nothing: tokens that ended go by themselves.").write(Info, lookup::tidy),
+            At::new("Does nothing: expired tokens are removed automatically.").write(Info, lookup::tidy),
         ),
         (
             "/token/lookup-self",
-            At::new("What is said of the own token.")
+            At::new("Looks up the caller's token.")
                 .read(Info, lookup::own)
                 .write(Info, lookup::own)
                 .fields(&[OWN_TOKEN])
@@ -114,7 +117,7 @@ fn routes() -> Vec<(&'static str, At)> {
         ),
         (
             "/token/lookup",
-            At::new("What is said of a token.")
+            At::new("Looks up a token.")
                 .read(Info, lookup::by_query)
                 .write(Info, lookup::by_token)
                 .fields(&[TOKEN])
@@ -122,7 +125,7 @@ fn routes() -> Vec<(&'static str, At)> {
         ),
         (
             "/token/lookup-accessor",
-            At::new("What is said of a token that is known by its accessor.")
+            At::new("Looks up a token by its accessor.")
                 .write(Info, lookup::by_accessor)
                 .fields(&[ACCESSOR]),
         ),
@@ -130,41 +133,41 @@ fn routes() -> Vec<(&'static str, At)> {
         ("/token/accessors/", accessors()),
         (
             "/token/renew-self",
-            At::new("Gives the own token a later end.")
+            At::new("Renews the caller's token.")
                 .write(Renew, renew::own)
                 .fields(&[OWN_TOKEN, INCREMENT]),
         ),
         (
             "/token/renew",
-            At::new("Gives a token a later end.")
+            At::new("Renews a token.")
                 .write(Renew, renew::by_token)
                 .fields(&[TOKEN, INCREMENT]),
         ),
         (
             "/token/renew-accessor",
-            At::new("Gives a token a later end that is known by its accessor.")
+            At::new("Renews a token by its accessor.")
                 .write(Renew, renew::by_accessor)
                 .fields(&[ACCESSOR, INCREMENT]),
         ),
         (
             "/token/revoke-self",
-            At::new("Ends the own token, and all that hang on it.").write(Revoke, revoke::own),
+            At::new("Revokes the caller's token and its children.").write(Revoke, revoke::own),
         ),
         (
             "/token/revoke",
-            At::new("Ends a token, and all that hang on it.")
+            At::new("Revokes a token and its children.")
                 .write(Revoke, revoke::by_token)
                 .fields(&[TOKEN]),
         ),
         (
             "/token/revoke-accessor",
-            At::new("Ends a token that is known by its accessor, and all that hang on it.")
+            At::new("Revokes a token, identified by its accessor, and its children.")
                 .write(Revoke, revoke::by_accessor)
                 .fields(&[ACCESSOR]),
         ),
         (
             "/token/revoke-orphan",
-            At::new("Ends a token. Those that hang on it live on.")
+            At::new("Revokes a token. Its children become orphans.")
                 .write(Revoke, revoke::alone)
                 .fields(&[TOKEN]),
         ),

@@ -46,44 +46,48 @@ impl TokenOrigin {
 
 /// The fields of a create request.
 pub(super) const FIELDS: [Field; 15] = [
-    field("display_name", Kind::Text, "What records call its holder."),
+    field("display_name", Kind::Text, "The token's name in the audit log."),
     field(
         "entity_alias",
         Kind::Text,
-        "Whose it is. Only a role allows that.",
+        "The entity alias that the token belongs to. A role must allow it.",
     ),
     field(
         "explicit_max_ttl",
         Kind::Duration,
-        "How long it lives at most, however often it is renewed.",
+        "The token's maximum lifetime, however often it is renewed.",
     ),
     field("id", Kind::Text, "Tokens are always random.").rejected_by_handler(),
-    field("lease", Kind::Duration, "The former name of `ttl`."),
-    field("meta", Kind::Pairs, "Pairs of text of the maker's own."),
+    field("lease", Kind::Duration, "Deprecated name of `ttl`."),
+    field(
+        "meta",
+        Kind::Pairs,
+        "Key-value pairs of strings, for the caller's own use.",
+    ),
     field(
         "no_default_policy",
         Kind::Flag,
-        "Whether it is made without the policy `default`.",
+        "Whether the token is created without the `default` policy.",
     ),
-    field("no_parent", Kind::Flag, "Whether it hangs on no other token."),
+    field("no_parent", Kind::Flag, "Whether the token is an orphan."),
     field(
         "num_uses",
         Kind::Integer,
-        "How often it can be used; 0: as often as its holder likes.",
+        "How many requests the token can make; 0 means no limit.",
     ),
     field(
         "period",
         Kind::Duration,
-        "How long it lives after each time that it is renewed, for ever.",
+        "Makes the token periodic: each renewal gives this TTL, with no maximum.",
     ),
     field(
         "policies",
         Kind::Texts,
-        "Which policies it has: else those of the own token.",
+        "The token's policies. Default: those of the caller's token.",
     ),
-    field("renewable", Kind::Flag, "Whether it can be renewed."),
+    field("renewable", Kind::Flag, "Whether the token can be renewed."),
     field("role_name", Kind::Text, "Unused: the path names the role.").informational(),
-    field("ttl", Kind::Duration, "How long it lives."),
+    field("ttl", Kind::Duration, "The token's TTL."),
     field(
         "type",
         Kind::Text,
@@ -136,7 +140,9 @@ pub(super) fn new_token(
     let is_orphan = origin.is_orphan || (no_parent && role.is_none());
     let parent = creator.filter(|_| !is_orphan);
     if parent.is_some_and(|parent| parent.depth >= LeaseRecord::DEPTH_MAX) {
-        return Err(invalid("a token can hang on at most 32 others; make an orphan"));
+        return Err(invalid(
+            "a token can have at most 32 ancestors; create an orphan token instead",
+        ));
     }
     let bound_to = match (role, parent) {
         // A token that does not expire is not bound to CIDRs.
@@ -260,13 +266,16 @@ fn refuse_unsupported(fields: &Fields, role_wants_batch: bool) -> Result<(), Ref
     match supplied("type")?.as_str() {
         "" | "service" => {}
         "batch" if role_wants_batch => {}
-        "batch" => return Err(Refusal::field("type", "there are no batch tokens here")),
+        "batch" => return Err(Refusal::field("type", "batch tokens are not supported")),
         _ => return Err(Refusal::field("type", "invalid 'token_type' value")),
     }
     if supplied("id")?.is_empty() {
         Ok(())
     } else {
-        Err(Refusal::field("id", "tokens are always random here"))
+        Err(Refusal::field(
+            "id",
+            "custom token IDs are not supported; tokens are always random",
+        ))
     }
 }
 
@@ -304,7 +313,7 @@ fn uses(fields: &Fields) -> Result<Option<u32>, Refusal> {
         Some(Ok(uses)) => Ok(Some(uses)),
         Some(Err(_)) => Err(Refusal::field(
             "num_uses",
-            "number of uses cannot be negative, nor above 4294967295",
+            "number of uses cannot be negative or above 4294967295",
         )),
     }
 }

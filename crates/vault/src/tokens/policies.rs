@@ -90,10 +90,10 @@ impl RequestedPolicies {
 
     fn check(&self) -> Result<(), Refusal> {
         if self.policies.len() > COUNT_MAX || self.policies.iter().any(|name| name.len() > NAME_BYTES_MAX) {
-            return refused("a token has at most 256 policies, with names of at most 512 bytes");
+            return refused("a token can have at most 256 policies, with names of at most 512 bytes");
         }
         if self.policies.iter().any(|name| name.contains(char::is_control)) {
-            return refused("a policy's name has no control characters");
+            return refused("a policy's name cannot contain control characters");
         }
         Ok(())
     }

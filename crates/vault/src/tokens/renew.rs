@@ -122,7 +122,8 @@ async fn current_terms(
             };
             renewed_by(call.address.backends, renewal).await?.ok_or_else(|| {
                 invalid(format!(
-                    "{:?}, by which it was made, is gone or has other policies now: not renewing",
+                    "the user or role {:?} that issued the token was deleted or its policies have \
+                     changed, not renewing; log in again",
                     role.name
                 ))
             })?

@@ -76,6 +76,6 @@ async fn revoke(
 /// The error for the root token of a development cluster, which is not stored in the cluster.
 fn of_development() -> Refusal {
     invalid(
-        "the root token of a development cluster stands in its nodes' configuration, and cannot be revoked",
+        "the root token of a development cluster is set in its nodes' configuration, and cannot be revoked",
     )
 }

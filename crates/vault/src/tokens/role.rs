@@ -272,8 +272,8 @@ impl Codec for PathSuffix {
     fn parse(fields: &Fields, name: &'static str) -> Result<Option<String>, Refusal> {
         let suffix = fields.string(name)?.map(|suffix| suffix.to_string());
         if suffix.as_deref().is_some_and(|suffix| !is_suffix(suffix)) {
-            let reason = "given role path suffix contains invalid characters; it has letters, digits, \
-                          and between them '.', '_' and '-'";
+            let reason = "given role path suffix contains invalid characters; it may have letters, digits and \
+                 '_', and '.' or '-' between them";
             return Err(Refusal::field(name, reason));
         }
         Ok(suffix)

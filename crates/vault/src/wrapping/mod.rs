@@ -29,13 +29,13 @@ pub fn routes() -> Vec<(&'static str, At)> {
     vec![
         (
             "/sys/wrapping/wrap",
-            At::new("Answers with what the body says, for it to be wrapped.")
+            At::new("Wraps the request body.")
                 .write(Info, wrap::given)
                 .with_data_body(),
         ),
         (
             "/sys/wrapping/lookup",
-            At::new("What is said of a wrapped answer: by which path it was asked for, and when.")
+            At::new("Looks up a wrapping token's creation path, creation time and TTL.")
                 .read(Info, unwrap::lookup_by_query)
                 .write(Info, unwrap::lookup)
                 .fields(&TOKEN)
@@ -46,14 +46,14 @@ pub fn routes() -> Vec<(&'static str, At)> {
         ),
         (
             "/sys/wrapping/unwrap",
-            At::new("Takes out a wrapped answer, once.")
+            At::new("Unwraps a response. A wrapping token can be used once.")
                 .write(Redeem, unwrap::unwrap)
                 .fields(&TOKEN)
                 .with_options(RouteOptions::UNWRAP),
         ),
         (
             "/sys/wrapping/rewrap",
-            At::new("Wraps an answer again, for as long as it was at first. The former token ends.")
+            At::new("Wraps a response again with its original TTL, and revokes the old wrapping token.")
                 .write(Redeem, unwrap::rewrap)
                 .fields(&TOKEN),
         ),
@@ -63,7 +63,7 @@ pub fn routes() -> Vec<(&'static str, At)> {
 const TOKEN: [Field; 1] = [field(
     "token",
     Kind::Text,
-    "The wrapping token. Without it, it is the token that is presented.",
+    "The wrapping token. Default: the request's own token.",
 )];
 
 /// The prefix of wrapping tokens. They give access to nothing but their response.

@@ -92,7 +92,8 @@ pub(super) async fn rewrap(call: Call, headers: HeaderMap, body: Body) -> Result
         ttl_ms = ttl_ms.min(u64::try_from(wanted.as_millis()).unwrap_or(u64::MAX));
     }
     let (former, handle, parent) = (found.id, found.handle, found.parent);
-    let mut wrapped = Arc::into_inner(found.content).expect("nobody else has what was just opened");
+    let mut wrapped =
+        Arc::into_inner(found.content).expect("the content was just decrypted and is not shared");
     wrapped.ttl_ms = ttl_ms;
     let new = wrap::new(parent, ttl_ms, wrapped);
     let (namespace, deadline) = (NamespacePath::root(), call.deadline());

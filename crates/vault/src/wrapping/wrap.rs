@@ -126,14 +126,14 @@ impl Wrap {
         }
         let (parts, body) = response.into_parts();
         let Ok(body) = body.collect().await else {
-            return damaged("an answer that is to be wrapped has no end").into_response();
+            return damaged("the body of a response to be wrapped cannot be read").into_response();
         };
         let body = body.to_bytes();
         if body.is_empty() {
             return Response::from_parts(parts, Sent::empty());
         }
         let Ok(answer) = Object::parse_around(LEVELS, &body) else {
-            return damaged("an answer is no object").into_response();
+            return damaged("a response to be wrapped is not a JSON object").into_response();
         };
         // For example an OIDC authorization URL, which the client needs immediately.
         if self.only_tokens && answer.object_in("auth").is_none() {

@@ -26,13 +26,17 @@ pub fn routes() -> Vec<(&'static str, At)> {
     vec![
         (
             "/sys/locked-users",
-            At::new("Who cannot log in now, because somebody failed to as them.")
+            At::new("Lists the users who are locked out after failed logins.")
                 .read(Action::Info, show)
-                .fields(&[field("mount_accessor", Kind::Text, "Only those of this mount.")]),
+                .fields(&[field(
+                    "mount_accessor",
+                    Kind::Text,
+                    "Lists only the users of this mount.",
+                )]),
         ),
         (
             "/sys/locked-users/{accessor}/unlock/{*alias}",
-            At::new("Lets somebody log in again.").write(Action::Revoke, unlock),
+            At::new("Unlocks a user.").write(Action::Revoke, unlock),
         ),
     ]
 }
@@ -110,7 +114,7 @@ async fn show(call: Call) -> Result<Answer, Refusal> {
 
 async fn unlock(call: Call, Path((accessor, alias)): Path<(String, String)>) -> Result<Answer, Refusal> {
     if alias.contains(char::is_control) {
-        return Err(invalid("an alias has no control characters"));
+        return Err(invalid("an alias cannot contain control characters"));
     }
     let (handle, deadline) = (handle(&accessor, &alias), call.deadline());
     let failures = call

@@ -15,7 +15,9 @@ use tokio::sync::OwnedMutexGuard;
 pub struct Queue(Arc<Shared>);
 
 /// An attempt's turn to return its result. Dropping it lets the next attempt proceed.
-pub struct Turn(#[expect(dead_code, reason = "it is held")] OwnedMutexGuard<()>);
+pub struct Turn(
+    #[expect(dead_code, reason = "the guard is only held until it is dropped")] OwnedMutexGuard<()>,
+);
 
 #[derive(Default)]
 struct Shared {
@@ -74,7 +76,10 @@ mod tests {
         let first = one.place().await;
         let (mut second, mut third) = (Box::pin(same.place()), Box::pin(one.place()));
         assert!(poll!(&mut second).is_pending() && poll!(&mut third).is_pending());
-        assert!(other.place().now_or_never().is_some(), "others are unhurt");
+        assert!(
+            other.place().now_or_never().is_some(),
+            "other names are not affected"
+        );
         drop(first);
         assert!(poll!(&mut third).is_pending());
         drop(second.await);
@@ -82,6 +87,6 @@ mod tests {
         one.close(true);
         assert!(same.is_closed() && !other.is_closed());
         drop((one, same));
-        assert!(!Queue::of("q/a").is_closed(), "nobody tries it any more");
+        assert!(!Queue::of("q/a").is_closed(), "an unused queue is discarded");
     }
 }
