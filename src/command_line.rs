@@ -18,7 +18,7 @@ pub struct CommandLine {
 }
 
 #[derive(Subcommand, Debug)]
-#[expect(clippy::large_enum_variant, reason = "a process has one")]
+#[expect(clippy::large_enum_variant, reason = "only one value exists per process")]
 enum Command {
     Server(Server),
     #[command(flatten)]

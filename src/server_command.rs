@@ -73,16 +73,20 @@ fn runtime(builder: &mut Builder, thread_name: &'static str) -> Result<Runtime, 
 
 /// Re-executes this binary with the same arguments. Returns only if that fails.
 fn start_over(reason: &str) -> Failure {
-    tracing::warn!(target: LOG_TARGET, reason, "starting over as a new incarnation");
+    tracing::warn!(target: LOG_TARGET, reason, "restarting as a new incarnation");
     telemetry::finish();
     let program = match std::env::current_exe() {
         Ok(program) => program,
-        Err(error) => return Failure::Other(format!("{reason}; and this program is not found: {error}")),
+        Err(error) => {
+            return Failure::Other(format!(
+                "{reason}; cannot restart, because the binary was not found: {error}"
+            ));
+        }
     };
     let error = std::process::Command::new(program)
         .args(std::env::args_os().skip(1))
         .exec();
-    Failure::Other(format!("{reason}; and starting over failed: {error}"))
+    Failure::Other(format!("{reason}; restarting failed: {error}"))
 }
 
 fn exit_with_parent(parent: i32) -> Result<(), Failure> {
@@ -90,7 +94,7 @@ fn exit_with_parent(parent: i32) -> Result<(), Failure> {
         .map_err(|error| Failure::Other(format!("cannot watch the parent process: {error}")))?;
     // The parent may have exited before the signal was set up.
     if getppid() != Pid::from_raw(parent) {
-        return Err(Failure::Other("the parent process has ended".into()));
+        return Err(Failure::Other("the parent process has exited".into()));
     }
     Ok(())
 }

@@ -134,7 +134,7 @@ pub async fn run_with_raft_on(raft: Handle, source: ConfigSource, rescan: bool) 
     open_files::provide(&config).map_err(RunError::Start)?;
     let mut signals = Signals::register().map_err(|error| RunError::Start(error.to_string()))?;
     if rescan {
-        tracing::info!(target: LOG_TARGET, "looking through the stored data");
+        tracing::info!(target: LOG_TARGET, "scanning the stored data for corruption");
         Cluster::rescan(config.data_dir.clone()).await?;
     }
     let node = Node::start(&raft, source, config, BACKENDS).await?;
@@ -195,7 +195,7 @@ impl Node {
             .chain([&config.tls.node_authority]);
         let authorities = authorities.cloned().collect();
         let revocations = Revocations::follow(cluster.clone(), certificates.clone(), authorities, bound)
-            .map_err(start("the revoked certificates".to_owned()))?;
+            .map_err(start("cannot load the revoked certificates".to_owned()))?;
         let key_files = Arc::new(KeyFiles::new(config.seal.key_file.clone()));
         let seal_source: Arc<dyn SealSource> = if config.seal.shares {
             Arc::new(HeldByPeople)
@@ -363,7 +363,7 @@ impl Node {
                             RunError::Halted(reason)
                         }
                     }
-                    Err(_) => RunError::Halted("the core ended".to_owned()),
+                    Err(_) => RunError::Halted("the replication layer stopped".to_owned()),
                 }
             };
             tokio::select! {
@@ -401,7 +401,8 @@ impl Node {
             () = self.edge.operations.shutdown(Instant::now() + timeout) => {}
             () = in_vain => tracing::error!(
                 target: LOG_TARGET,
-                "this node stops before its last refusals and looks at the status were recorded: no majority answers"
+                "stopping without a quorum: the last aggregated audit entries (denials and status \
+                 requests) are lost"
             ),
         }
     }
@@ -417,8 +418,8 @@ async fn watch_development_mark(cluster: Cluster, mark: Arc<AtomicBool>) {
     if marked.is_ok() {
         mark.store(true, Ordering::Release);
         tracing::warn!(target: LOG_TARGET,
-            "THIS IS A DEVELOPMENT CLUSTER: whoever reaches its loopback ports without a certificate is \
-             `dev` and may do everything. Never keep real secrets in it."
+            "THIS IS A DEVELOPMENT CLUSTER: any local process that connects without a certificate is \
+             `dev` and has all permissions. Never store real secrets in it."
         );
     }
 }

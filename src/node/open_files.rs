@@ -41,9 +41,9 @@ fn check(limit: Option<u64>, connections: u64, files_each: u64) -> Result<(), St
         .saturating_add(NODE_DESCRIPTORS);
     match limit {
         Some(limit) if limit < needed => Err(format!(
-            "limits.connections: {connections} connections and the node's own files need {needed} open files, \
-             and this process may have {limit}; raise its hard limit (LimitNOFILE= of systemd, ulimit -Hn) or \
-             allow at most {} connections",
+            "limits.connections: {connections} connections and the node's own files need {needed} open \
+             files, but this process is limited to {limit}; raise its hard limit (LimitNOFILE= in \
+             systemd, ulimit -Hn) or allow at most {} connections",
             limit.saturating_sub(NODE_DESCRIPTORS) / files_each
         )),
         _ => Ok(()),

@@ -43,7 +43,7 @@ impl Reloader {
         let config = self.read_config();
         let mut not_reloaded = Vec::new();
         if let Err(error) = &config {
-            not_reloaded.push(format!("the configuration is not taken up: {error}"));
+            not_reloaded.push(format!("the configuration was not reloaded: {error}"));
         }
         not_reloaded.extend(self.reload_certificates());
         let grants = self.reload_grants(&config);
@@ -51,7 +51,7 @@ impl Reloader {
             tracing::error!(target: LOG_TARGET, "{error}");
         }
         if let Err(error) = &grants {
-            tracing::error!(target: LOG_TARGET, error, "the grants are old");
+            tracing::error!(target: LOG_TARGET, error, "the grants were not reloaded");
         }
         let succeeded = not_reloaded.is_empty() && grants.is_ok();
         self.edge.not_reloaded.set(not_reloaded);
@@ -82,11 +82,11 @@ impl Reloader {
             let before = self.edge.grants.status().digest;
             match self.reload_grants(&self.read_config()) {
                 Ok(()) if were_missing || self.edge.grants.status().digest != before => {
-                    tracing::info!(target: LOG_TARGET, "the grants are read now");
+                    tracing::info!(target: LOG_TARGET, "loaded the grants");
                     audit_events::record(&self.edge, "read its grants");
                 }
                 Err(error) if !were_missing => {
-                    tracing::error!(target: LOG_TARGET, error, "the grants are old")
+                    tracing::error!(target: LOG_TARGET, error, "the grants were not reloaded")
                 }
                 _ => {}
             }
@@ -154,7 +154,7 @@ impl Reloader {
         let errors = results
             .into_iter()
             .filter_map(|(what, result)| Some((what, result.err()?)));
-        not_reloaded.extend(errors.map(|(what, error)| format!("{what} are old: {error}")));
+        not_reloaded.extend(errors.map(|(what, error)| format!("{what} were not reloaded: {error}")));
         not_reloaded
     }
 }

@@ -42,7 +42,7 @@ impl FromStr for AtAuditLimit {
     fn from_str(text: &str) -> Result<Self, String> {
         ALL.into_iter()
             .find(|known| known.to_string() == text)
-            .ok_or_else(|| "prune-oldest, refuse-disclosures or prune-archived".to_owned())
+            .ok_or_else(|| "expected prune-oldest, refuse-disclosures or prune-archived".to_owned())
     }
 }
 

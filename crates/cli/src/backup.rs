@@ -195,7 +195,7 @@ impl Signers {
     /// Checks that the checkpoint at the end of a backup covers this backup and, if keys were given, that
     /// they signed it.
     pub fn check(&self, contents: &Contents) -> Result<Checkpoint, String> {
-        let wrong = |error| format!("the checkpoint at its end: {error}");
+        let wrong = |error| format!("the backup's checkpoint: {error}");
         let checkpoint = Checkpoint::read_unverified(&contents.statement).map_err(wrong)?;
         if !self.key.is_empty() {
             // The node that wrote the backup signed it alone, with the log's key. Node keys sign only audit
@@ -204,16 +204,19 @@ impl Signers {
             let keys = self.key.iter().filter(|key| key.starts_with(&of_log));
             let keys: Vec<String> = keys.cloned().collect();
             if keys.is_empty() {
-                return Err(format!("none of the given keys is that of {}", checkpoint.origin));
+                return Err(format!(
+                    "none of the given keys (--key) belongs to the log {}",
+                    checkpoint.origin
+                ));
             }
             Checkpoint::open(&contents.statement, &keys).map_err(wrong)?;
         }
         if checkpoint.backup != Some(contents.sha256) {
-            return Err("the checkpoint at its end is of another backup: it was altered".to_owned());
+            return Err("the backup's checkpoint belongs to another backup: the file was altered".to_owned());
         }
         let is_its_audit = checkpoint.entry == contents.header.position.index;
         if !is_its_audit || Some(checkpoint.roots) != contents.roots {
-            return Err("its audit is not that of the checkpoint at its end".to_owned());
+            return Err("the audit log in the backup does not match the backup's checkpoint".to_owned());
         }
         Ok(checkpoint)
     }
@@ -273,7 +276,7 @@ fn print(
         let signed = match is_signed {
             None => String::new(),
             Some(true) => format!("\nsigned by {}", checkpoint.origin),
-            Some(false) => "\nwho wrote it was not checked: give --key".to_owned(),
+            Some(false) => "\nthe signature was not checked: pass --key to check it".to_owned(),
         };
         let seal_key = described.seal_key_id.as_deref();
         let seal_key = seal_key.map_or_else(|| "none".to_owned(), describe_seal_key);

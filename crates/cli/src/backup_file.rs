@@ -53,7 +53,8 @@ impl<R: Read> TarBackupReader<R> {
                 self.is_over = true;
                 return Ok(());
             }
-            let bytes = size(&header).ok_or_else(|| invalid_data("it is no archive by tar"))?;
+            let bytes = size(&header)
+                .ok_or_else(|| invalid_data("not a backup: the gzip file does not contain a tar archive"))?;
             self.padding_bytes = bytes.next_multiple_of(BLOCK_BYTES) - bytes;
             if header.starts_with(b"state.bin\0") {
                 let frame_bytes = self.skip_frame()?;
@@ -125,7 +126,8 @@ fn size(header: &[u8]) -> Option<u64> {
 
 fn foreign_snapshot() -> io::Error {
     invalid_data(
-        "it is a snapshot of Vault or OpenBao, which `conclave import vault` copies from their servers",
+        "this is a snapshot of Vault or OpenBao, not a Conclave backup; migrate from the running server \
+         with `conclave import vault`",
     )
 }
 
@@ -173,7 +175,7 @@ mod tests {
             ("echo text | gzip >archive", "failed to fill"),
             (
                 "head -c 9999 /dev/zero | tr '\\0' x | gzip >archive",
-                "no archive",
+                "does not contain a tar archive",
             ),
             (
                 "printf '\\012\\012\\001a' >state.bin; tar -czf archive state.bin",

@@ -125,7 +125,7 @@ async fn run_with_progress<D: Driver>(format: Format, what: &str, plan: Plan, dr
     tokio::select! {
         biased;
         measured = run(plan, drivers, progress) => measured,
-        () = looking => unreachable!("it looks until the run has ended"),
+        () = looking => unreachable!("the progress loop never returns"),
     }
 }
 
@@ -165,7 +165,7 @@ fn text(measured: &Measured) -> String {
 fn fail_on_errors(measured: &Measured) -> Result<(), Failure> {
     match measured.reasons().iter().next() {
         Some((reason, _)) => Err(Failure::Other(format!(
-            "{} requests failed, as in: {reason}",
+            "{} requests failed, for example: {reason}",
             measured.errors()
         ))),
         None => Ok(()),

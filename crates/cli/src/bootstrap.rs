@@ -34,7 +34,8 @@ pub fn find(source: &Source, format: Format) -> Result<Option<(Founder, Configur
     let owner = fs::metadata(&data_dir).map_err(named)?.uid();
     if geteuid().is_root() && owner != 0 {
         return Err(Failure::Usage(format!(
-            "{} belongs to the user with id {owner}: run this as that user, so that the node can use what is written",
+            "{} belongs to the user with id {owner}: run this as that user, so that the node can use the \
+             files that it writes",
             data_dir.display()
         )));
     }
@@ -50,7 +51,9 @@ pub fn find(source: &Source, format: Format) -> Result<Option<(Founder, Configur
         Some(cluster_id) => {
             let cluster_id = cluster_id.to_string();
             format.print(&json!({"cluster_id": cluster_id}), || {
-                format!("an earlier run is finished: cluster {cluster_id} is founded on this node\n{NEXT}")
+                format!(
+                    "completed an interrupted run: cluster {cluster_id} is bootstrapped on this node\n{NEXT}"
+                )
             })?;
             Ok(None)
         }
@@ -75,17 +78,18 @@ pub fn report(
     });
     format.print(&printed, || {
         let mut text = format!(
-            "cluster {cluster_id} is founded on this node, with everything up to entry {}, of {}\ndigest {digest}\n",
+            "cluster {cluster_id} is bootstrapped on this node, with everything up to entry {} \
+             ({})\ndigest {digest}\n",
             founded.entry,
             written(founded.time_ms)
         );
         text += &format!("seal key {}\n{}", seal.needed(), counts.to_text());
         if let Some(path) = set_aside {
-            text += &format!("what the node had before lies in {path}\n");
+            text += &format!("the node's previous data was moved to {path}\n");
         }
         text + NEXT
     })
 }
 
-const NEXT: &str = "Start it. Then empty the other nodes' data directories, start them, and let them in one by one: \
-                    conclave cluster add NAME, conclave cluster promote NAME";
+const NEXT: &str = "Start this node. Then empty the other nodes' data directories, start them, and add them one at a \
+     time: conclave cluster add NAME, conclave cluster promote NAME";

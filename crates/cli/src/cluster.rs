@@ -146,7 +146,7 @@ impl Cluster {
             } => {
                 let client = long.waiting_client()?;
                 let request = resolve_member(&client, &member, &long, RoleFilter::Any).await?;
-                confirmation.require(&format!("Member {} will be removed for good.", request.id))?;
+                confirmation.require(&format!("Member {} will be removed permanently.", request.id))?;
                 let changed = watch_members(
                     format,
                     &client,
@@ -164,7 +164,7 @@ impl Cluster {
                 let client = long.waiting_client()?;
                 let request = resolve_member(&client, &member, &long, RoleFilter::Voter).await?;
                 confirmation.require(&format!(
-                    "Member {} will be removed for good and replaced.",
+                    "Member {} will be removed permanently and replaced.",
                     request.id
                 ))?;
                 let changed = watch_members(
@@ -195,7 +195,7 @@ impl Cluster {
                 let changed = watch_members(
                     format,
                     &client,
-                    "handing over".into(),
+                    "transferring leadership".into(),
                     client.transfer_leadership(&request),
                 )
                 .await?;
@@ -206,7 +206,7 @@ impl Cluster {
                 let look = client.with_timeout(POLL_TIMEOUT);
                 let verification = watch(
                     format,
-                    "every node rescans its state".into(),
+                    "scanning every node's state".into(),
                     client.verify(),
                     async || scanned(&statuses(&look).await),
                 )
@@ -320,9 +320,12 @@ async fn resolve_member(
     let ids: Vec<u64> = of_name.iter().map(|entry| entry.id).collect();
     match ids[..] {
         [id] => Ok(MemberId { id, timeout_ms }),
-        [] => Err(ClientError::NotFound(format!("no member is called {member:?}")).into()),
+        [] => Err(ClientError::NotFound(format!(
+            "no member is called {member:?}; see `conclave cluster list`"
+        ))
+        .into()),
         _ => Err(Failure::Usage(format!(
-            "several members are called {member:?} ({ids:?}); name one by its id"
+            "several members are called {member:?} ({ids:?}); specify one by its ID"
         ))),
     }
 }
@@ -345,7 +348,8 @@ async fn confirmed_members(client: &Client, timeout: Duration) -> Result<Cluster
             Err(_) => tokio::time::sleep(FIRST_PAUSE).await,
         }
     }
-    let reason = "no majority of the nodes says who the members are";
+    let reason = "cannot look up the member by name, because no quorum confirmed the member list; check `conclave \
+         status`";
     Err(ClientError::Unavailable(reason.to_owned()))
 }
 
@@ -446,7 +450,7 @@ fn behind(members: &ClusterMembers) -> Option<String> {
         .map(|member| {
             if let (Some(sent), Some(total)) = (member.snapshot_sent_bytes, member.snapshot_total_bytes) {
                 let (sent, total) = (mebibytes(sent), mebibytes(total));
-                return format!("{} got {sent} of {total} MiB of a snapshot", member.name);
+                return format!("{} has received {sent} of {total} MiB of a snapshot", member.name);
             }
             let entries = furthest.saturating_sub(member.matched_index.unwrap_or(0));
             format!("{} is {entries} entries behind", member.name)
@@ -491,7 +495,7 @@ fn report_verification(format: Format, verification: &Verification) -> Result<()
         return Ok(());
     }
     Err(Failure::Other(
-        "the nodes do not all agree, or could not all be scanned".into(),
+        "verification failed: the replicas differ, or a node could not be scanned".into(),
     ))
 }
 
@@ -542,7 +546,7 @@ mod tests {
         };
         assert_eq!(
             behind(&members(receiving)).as_deref(),
-            Some("node-4 got 3 of 40 MiB of a snapshot")
+            Some("node-4 has received 3 of 40 MiB of a snapshot")
         );
 
         let status = |scanned_bytes: Option<u64>| {

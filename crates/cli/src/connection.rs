@@ -9,7 +9,7 @@ use conclave_client::{Client, Settings};
 use std::{path::PathBuf, time::Duration};
 
 const NO_ADDRESS: &str = "no address is given: set CONCLAVE_ADDRESSES or --addresses (for a dev cluster: eval \"$(conclave dev \
-                          env)\"), or let this machine join one: conclave join";
+     env)\"), or enroll this host with `conclave join`";
 const NO_CA: &str =
     "no CA is given: set CONCLAVE_CA or --ca to the PEM file that signs the nodes' API certificates";
 

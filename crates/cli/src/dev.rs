@@ -65,7 +65,9 @@ enum Action {
 impl Dev {
     pub async fn run(self, format: Format) -> Result<(), Failure> {
         let path = self.data_dir.clone().or_else(default_folder).ok_or_else(|| {
-            Failure::Usage("neither XDG_DATA_HOME nor HOME is set: name a folder with --data-dir".into())
+            Failure::Usage(
+                "neither XDG_DATA_HOME nor HOME is set: specify a directory with --data-dir".into(),
+            )
         })?;
         match self.action {
             Some(Action::Env) => print_environment(&path, format),
@@ -80,7 +82,7 @@ impl Dev {
         let folder = Folder::open(path)?;
         if let Some(stray) = find_strays(folder.path()).first() {
             return Err(Failure::Other(format!(
-                "{} runs already, as process {pid}; stop it first: kill {pid}",
+                "{} is already running as process {pid}; stop it first: kill {pid}",
                 stray.name(),
                 pid = stray.pid()
             )));
@@ -126,12 +128,12 @@ impl Dev {
             }
             if self.seal.is_some_and(|wanted| wanted != layout.seal()) {
                 return Err(Failure::Usage(
-                    "--seal is for a new cluster; --fresh makes one".into(),
+                    "--seal applies only to a new cluster; add --fresh to delete the existing one".into(),
                 ));
             }
             if !self.settings.is_empty() {
                 return Err(Failure::Usage(
-                    "--set is for a new cluster; --fresh makes one".into(),
+                    "--set applies only to a new cluster; add --fresh to delete the existing one".into(),
                 ));
             }
             return self.moved(layout);
@@ -222,8 +224,8 @@ async fn serving(layout: &Layout) -> Result<(Readiness, Keys), DevError> {
 }
 
 /// Printed at every start.
-const WARNING: &str = "WARNING: this cluster is made for development. Whoever reaches its loopback ports \
-                       without a\ncertificate is `dev` and has ALL RIGHTS, to every secret and to the cluster.";
+const WARNING: &str = "WARNING: this is a development cluster. Any local process that connects without a\ncertificate is \
+     `dev` and has ALL PERMISSIONS, on every secret and on the cluster.";
 
 async fn end(node: &mut NodeProcess) -> String {
     let stopped = node.wait().await;
@@ -320,20 +322,16 @@ fn welcome(announcement: &Announcement, layout: &Layout, program: &Path, path: &
     line("  vault kv put secret/demo/login user=me password=s3cret".to_owned());
     if !announcement.unseal_keys.is_empty() {
         line(
-            "\nThree of these open a node that was sealed or started again (vault operator unseal):"
-                .to_owned(),
+            "\nUnseal keys; any three unseal a sealed or restarted node (vault operator unseal):".to_owned(),
         );
     }
     for key in &announcement.unseal_keys {
         line(format!("  {key}"));
     }
     if let Some(path) = &announcement.api_key_file {
-        line(format!(
-            "\nA key for Tailscale's API (keys and machines): {}",
-            quoted(path)
-        ));
+        line(format!("\nTailscale API key: {}", quoted(path)));
     }
-    line("\nScaleway's SDKs find their variables in `dev env` too, and trust the CA by:".to_owned());
+    line("\n`dev env` also sets the variables for Scaleway's SDKs. To make them trust the CA:".to_owned());
     line(format!(
         "  export SSL_CERT_FILE={ca} REQUESTS_CA_BUNDLE={ca} NODE_EXTRA_CA_CERTS={ca}",
         ca = quoted(&announcement.ca)

@@ -36,7 +36,7 @@ impl Health {
                     format.print(&line, || format!("{address} {state}"))?;
                     if !health.state.serves() {
                         is_only_refused = false;
-                        complaints.push(format!("{address} does not serve: {state}"));
+                        complaints.push(format!("{address} is not ready: {state}"));
                     }
                 }
                 Err(error) => {

@@ -69,8 +69,8 @@ impl ValueSource {
     pub fn warn_if_empty(&self, value: &[u8], version: u32, format: Format) {
         if value.is_empty() && self.file.is_none() && format == Format::Text {
             say(&format!(
-                "Version {version} is empty: standard input gave nothing. Did the command before the pipe fail? \
-                 --not-empty refuses that."
+                "Version {version} is empty because standard input was empty. Did the command before the \
+                 pipe fail? --not-empty rejects empty values."
             ));
         }
     }
@@ -99,7 +99,7 @@ impl Confirmation {
         }
         if !io::stdin().is_terminal() {
             return Err(Failure::Usage(format!(
-                "{question} Nobody can be asked here: add --yes."
+                "{question} Standard input is not a terminal, so add --yes to confirm."
             )));
         }
         confirm_on_terminal(question)
@@ -111,7 +111,7 @@ pub fn confirm_on_terminal(question: &str) -> Result<(), Failure> {
     if !io::stdin().is_terminal() {
         return Ok(());
     }
-    eprint!("{question} Type \"yes\" to go on: ");
+    eprint!("{question} Type \"yes\" to continue: ");
     io::stderr().flush()?;
     let mut answer = String::new();
     io::stdin().read_line(&mut answer)?;

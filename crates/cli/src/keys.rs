@@ -195,7 +195,7 @@ impl Keys {
                     )
                 })?;
                 if list.has_more && format == Format::Text {
-                    say("There are more.");
+                    say("There are more keys than are listed.");
                 }
                 Ok(())
             }
@@ -248,7 +248,7 @@ fn output_key(made: &MadeKey, file: Option<NewFile>, format: Format) -> Result<(
     if format == Format::Text {
         let until = made
             .expires_ms
-            .map(|time_ms| format!(", lives until {}", written(time_ms)));
+            .map(|time_ms| format!(", valid until {}", written(time_ms)));
         say(&format!("Key {}{}.", made.id, until.unwrap_or_default()));
     }
     Ok(())

@@ -140,7 +140,7 @@ impl Command {
             | Self::Version(_)
             | Self::Completions(_)
             | Self::Manual(_) => {
-                unreachable!("run by `Command::run`, which calls this for the others only")
+                unreachable!("`Command::run` handles the commands that need no client")
             }
         }
     }

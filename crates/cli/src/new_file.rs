@@ -51,7 +51,10 @@ impl NewFile {
     pub fn special(path: &Path) -> io::Result<Option<Self>> {
         let special = Self::open_special(path).map_err(named(path))?;
         if special.as_ref().is_some_and(|special| special.file.is_terminal()) {
-            let reason = format!("{}: a terminal; name a file, or a pipe", path.display());
+            let reason = format!(
+                "{}: cannot write to a terminal; specify a file or a pipe",
+                path.display()
+            );
             return Err(io::Error::new(io::ErrorKind::InvalidInput, reason));
         }
         Ok(special)
@@ -122,7 +125,7 @@ impl NewFile {
             return Ok(());
         };
         if !self.is_at(unfinished) {
-            let reason = "another command began to write it too";
+            let reason = "another command is writing the same file";
             return Err(named(io::Error::other(reason)));
         }
         fs::rename(unfinished, &self.path).map_err(&named)?;

@@ -41,9 +41,8 @@ impl Format {
         text: impl FnOnce() -> String,
     ) -> Result<(), Failure> {
         let line = match self {
-            Self::Json => {
-                serde_json::to_string(json).map_err(|error| Failure::Other(format!("no JSON: {error}")))?
-            }
+            Self::Json => serde_json::to_string(json)
+                .map_err(|error| Failure::Other(format!("cannot encode JSON: {error}")))?,
             Self::Text => text(),
         };
         match stream {

@@ -148,8 +148,8 @@ impl Get {
                 write_line("")
             }
             Format::Text => Err(Failure::Invalid(
-                "the value is no plain text, and the terminal would obey what is in it: write it to a file or a pipe, \
-                 or add --raw"
+                "the value is not plain text and could control the terminal: redirect it to a file or a \
+                 pipe, or add --raw"
                     .to_owned(),
             )),
         }

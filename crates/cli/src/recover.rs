@@ -40,10 +40,11 @@ impl Recover {
         if format == Format::Text {
             let committed = survivor.last_known_committed();
             eprintln!(
-                "{node} has cluster {cluster_id} up to entry {index} of term {term}; up to entry {committed} it knew that a \
-                 majority had it.\nWhat others acknowledged without it after that will be lost: if several nodes are left, \
-                 recover the one with the greatest term, and of one term that with the greatest entry.\nThe others must \
-                 never run on their data again: they could go on as the old cluster."
+                "{node} has the log of cluster {cluster_id} up to entry {index} of term {term}, and knows \
+                 that it is committed up to entry {committed}.\nWrites that were acknowledged without \
+                 this node will be lost. If several nodes are left, recover the one with the highest term \
+                 and, among those, the highest entry.\nNever start the other nodes on their old data \
+                 again: they could continue as the old cluster."
             );
         }
         let survivors = self.credentials.survivors(Survivors::WithOrWithoutExpiry);
@@ -59,7 +60,7 @@ impl Recover {
                 format.say(counts.to_text().trim_end());
             }
             self.confirmation
-                .require("A new cluster will be founded on this node alone.")?;
+                .require("A new cluster will be bootstrapped on this node alone.")?;
             progress = Some(Progress::start(format, "recovering".to_owned()));
             reviewed = Some((seal, counts));
             Ok::<_, Failure>(selection)

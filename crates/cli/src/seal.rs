@@ -122,8 +122,8 @@ impl Seal {
                 };
                 if after_leak && format == Format::Text {
                     eprintln!(
-                        "The new keys are wrapped under the seal key {}. If that is the one that leaked, run \
-                         `conclave seal rekey`, and this once more.",
+                        "The new keys are encrypted with the seal key {}. If that is the key that leaked, \
+                         run `conclave seal rekey`, and then this command again.",
                         status.seal_key_id.as_deref().unwrap_or("?")
                     );
                 }
@@ -149,7 +149,7 @@ impl Seal {
                 let (Some(address), None) = (addresses.next(), addresses.next()) else {
                     // The path is local to one node, so the request must not fail over to another.
                     let message =
-                        "the key file is looked for on one node: name that one alone with --addresses";
+                        "the key file is read on one node: specify exactly that node with --addresses";
                     return Err(Failure::Usage(message.into()));
                 };
                 let before = client.seal_status().await.ok();
@@ -250,10 +250,10 @@ fn none_is_sealed(nodes: &[(String, SealStatus)]) -> Result<(), Failure> {
         .iter()
         .filter_map(|(address, status)| match (&status.reason, &status.waits_for) {
             (None, Some(what)) => Some(format!(
-                "{address} is not sealed and waits, which no other try of its seal key ends: {what}"
+                "{address} is not sealed but is waiting, and retrying its seal key does not help: {what}"
             )),
             (reason, _) if status.sealed => {
-                let reason = reason.as_deref().unwrap_or("it says no reason");
+                let reason = reason.as_deref().unwrap_or("the node gave no reason");
                 Some(format!("{address} stays sealed: {reason}"))
             }
             _ => None,
@@ -302,12 +302,12 @@ fn row(address: &str, answer: &Result<SealStatus, ClientError>) -> [String; 5] {
 
 fn progress_of(status: &SealStatus) -> String {
     match &status.reseal {
-        None => "nothing is being sealed again".to_owned(),
-        Some(reseal) if reseal.finished => format!("everything is sealed under term {}", reseal.key_term),
+        None => "no re-encryption is running".to_owned(),
+        Some(reseal) if reseal.finished => format!("all data is encrypted with term {}", reseal.key_term),
         Some(reseal) => {
             let (seen, replaced) = (reseal.secrets_seen, reseal.parts_resealed);
             format!(
-                "sealing again under term {}: {seen} secrets seen, {replaced} parts replaced",
+                "re-encrypting with term {}: {seen} secrets scanned, {replaced} ciphertexts replaced",
                 reseal.key_term
             )
         }
@@ -324,7 +324,7 @@ async fn wait_until_resealed(
     rotated: &SealStatus,
     format: Format,
 ) -> Result<SealStatus, Failure> {
-    let progress = Progress::start(format, "sealing again".into());
+    let progress = Progress::start(format, "re-encrypting".into());
     let mut backoff = Backoff::new(FIRST_POLL_INTERVAL, LONGEST_POLL_INTERVAL);
     loop {
         let mut nodes = Vec::new();
@@ -338,7 +338,10 @@ async fn wait_until_resealed(
             }
         }
         if nodes.iter().all(|status| status.key_term.is_none()) {
-            return Err(ClientError::Unavailable("no node that has keys answers any more".into()).into());
+            return Err(ClientError::Unavailable(
+                "no unsealed node is responding; check the re-encryption with `conclave seal status`".into(),
+            )
+            .into());
         }
         if let Some(status) = resealed(rotated, nodes) {
             return Ok(status);

@@ -45,8 +45,9 @@ impl Download {
     /// resumed.
     pub async fn next(&mut self) -> Result<Option<Bytes>, ClientError> {
         let chunk = timeout(STREAM_READ_TIMEOUT, self.0.chunk()).await;
-        let chunk =
-            chunk.map_err(|_| ClientError::Unavailable("the node sends nothing any more".to_owned()))?;
+        let chunk = chunk.map_err(|_| {
+            ClientError::Unavailable("the backup download timed out: the node stopped sending".to_owned())
+        })?;
         chunk.map_err(|error| ClientError::Unavailable(outbound::describe(error)))
     }
 }

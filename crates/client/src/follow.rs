@@ -223,7 +223,7 @@ async fn open(client: &Client, address: &Url, target: &str) -> Result<Response, 
         .join(&format!("{ROOT}/{target}"))
         .expect("an origin and an absolute path are a URL");
     let refused = |error: reqwest::Error| OpenError::Here(outbound::describe(error));
-    let slow = |_| OpenError::Here("it does not answer".to_owned());
+    let slow = |_| OpenError::Here("the request timed out".to_owned());
     let asking = timeout(OPEN_TIMEOUT, client.http.get(url).send());
     let mut response = match asking.await.map_err(slow)? {
         Ok(response) => response,
@@ -290,8 +290,7 @@ async fn next_block(lines: &mut Lines) -> Option<ServerSentEvent> {
 
 fn read(json: &str) -> Result<Received, ClientError> {
     let event = serde_json::from_str(json);
-    let event =
-        event.map_err(|error| ClientError::Other(format!("an event cannot be understood: {error}")))?;
+    let event = event.map_err(|error| ClientError::Other(format!("cannot parse an event: {error}")))?;
     Ok(Received {
         json: json.to_owned(),
         event,

@@ -142,7 +142,7 @@ impl KeyedAnswer {
     pub fn read<'a, T: Deserialize<'a>>(&'a self) -> Result<T, ClientError> {
         serde_json::from_slice(&self.body).map_err(|error| {
             let place = format!("line {}, column {}", error.line(), error.column());
-            ClientError::Other(format!("the server's answer cannot be understood ({place})"))
+            ClientError::Other(format!("cannot parse the server's response ({place})"))
         })
     }
 
@@ -161,11 +161,12 @@ impl KeyedAnswer {
             StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => ClientError::Denied(reason),
             StatusCode::NOT_FOUND => ClientError::NotFound(reason),
             status if status.is_redirection() => ClientError::Invalid(
-                "the server sends its callers elsewhere: name the one that leads, or a load balancer"
+                "the server responded with a redirect: use the address of its active node or of a load \
+                 balancer"
                     .to_owned(),
             ),
             status if status.is_client_error() => ClientError::Invalid(reason),
-            status => ClientError::Other(format!("the server answered {status}: {reason}")),
+            status => ClientError::Other(format!("the server returned {status}: {reason}")),
         }
     }
 }
@@ -185,7 +186,7 @@ pub(super) fn error_message(body: &[u8]) -> String {
     });
     let text = match reasons {
         Ok(reasons) if !reasons.is_empty() => reasons,
-        Ok(_) => "no reason is given".to_owned(),
+        Ok(_) => "the server gave no reason".to_owned(),
         Err(_) => String::from_utf8_lossy(body).trim().to_owned(),
     };
     // Truncate, because a proxy may return a whole HTML page.
@@ -203,7 +204,7 @@ mod tests {
         for (body, reason) in [
             (r#"{"errors":["Vault is sealed"]}"#, "Vault is sealed"),
             (r#"{"errors":["a","b"]}"#, "a; b"),
-            (r#"{"errors":[]}"#, "no reason is given"),
+            (r#"{"errors":[]}"#, "the server gave no reason"),
             (
                 r#"{"message":"authentication is denied","type":"denied"}"#,
                 "authentication is denied",

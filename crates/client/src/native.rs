@@ -38,7 +38,7 @@ impl Client {
         let response = self.send(request).await?;
         serde_json::from_slice(&response.body).map_err(|error| {
             ClientError::Other(format!(
-                "the node's answer ({}) cannot be understood: {error}",
+                "cannot parse the node's response ({}): {error}",
                 response.status
             ))
         })
@@ -379,7 +379,7 @@ impl Client {
     ) -> Result<T, ClientError> {
         let answer = self.ask(method, path, body, repetition).await?;
         serde_json::from_slice(&answer)
-            .map_err(|error| ClientError::Other(format!("the node's answer cannot be understood: {error}")))
+            .map_err(|error| ClientError::Other(format!("cannot parse the node's response: {error}")))
     }
 
     async fn ask(
@@ -414,7 +414,7 @@ pub(super) fn failure(status: StatusCode, body: &[u8]) -> ClientError {
         Ok(ErrorBody { error }) => refusal(error.code, error.message),
         Err(_) => {
             let text = String::from_utf8_lossy(body);
-            ClientError::Other(format!("the node answered {status}: {}", text.trim()))
+            ClientError::Other(format!("the node returned {status}: {}", text.trim()))
         }
     }
 }

@@ -182,7 +182,7 @@ fn refusal(status: StatusCode, message: &str) -> ClientError {
         | StatusCode::PAYLOAD_TOO_LARGE
         | StatusCode::MISDIRECTED_REQUEST
         | StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE => ClientError::Invalid(message),
-        status => ClientError::Other(format!("the node answered {status}: {message}")),
+        status => ClientError::Other(format!("the node returned {status}: {message}")),
     }
 }
 
@@ -225,7 +225,7 @@ pub(super) fn end_with_value(frame: &str, value: &[u8]) -> Bytes {
 
 fn decode<T: DeserializeOwned>(response: &Response) -> Result<T, ClientError> {
     serde_json::from_slice(&response.body)
-        .map_err(|error| ClientError::Other(format!("the node's answer cannot be understood: {error}")))
+        .map_err(|error| ClientError::Other(format!("cannot parse the node's response: {error}")))
 }
 
 fn decode_value(response: &Response) -> Result<SecretValue, ClientError> {
@@ -237,7 +237,7 @@ fn decode_value(response: &Response) -> Result<SecretValue, ClientError> {
         version: u32,
     }
     let refuse = |reason: &dyn std::fmt::Display| {
-        ClientError::Other(format!("the node's answer cannot be understood: {reason}"))
+        ClientError::Other(format!("cannot parse the node's response: {reason}"))
     };
     let encoded: Encoded<'_> = serde_json::from_slice(&response.body).map_err(|error| refuse(&error))?;
     // Go writes an empty byte slice as "" or null.

@@ -45,7 +45,7 @@ impl Settings {
     /// The addresses as base URLs.
     pub fn base_urls(&self) -> Result<Vec<reqwest::Url>, SettingsError> {
         if self.addresses.is_empty() {
-            return Err(SettingsError("no node's address is given".into()));
+            return Err(SettingsError("no node address is configured".into()));
         }
         self.addresses
             .iter()
@@ -70,7 +70,7 @@ pub(super) fn parse_server(address: &str, allow_http: bool) -> Result<reqwest::U
     if url.scheme() == "https" || is_loopback(&url) || allow_http {
         return Ok(url);
     }
-    let reason = "without TLS everybody on the way reads its secrets: use https, or --allow-http";
+    let reason = "plain HTTP exposes the secrets to the network: use https, or pass --allow-http";
     Err(SettingsError(format!("address {address:?}: {reason}")))
 }
 
@@ -84,13 +84,16 @@ fn parse(address: &str, schemes: &[&str]) -> Result<reqwest::Url, SettingsError>
     let refuse = |reason: &str| SettingsError(format!("address {address:?}: {reason}"));
     let url = reqwest::Url::parse(&spelled).map_err(|error| refuse(&error.to_string()))?;
     if !schemes.contains(&url.scheme()) {
-        return Err(refuse(&format!("only {} is spoken", schemes.join(" or "))));
+        return Err(refuse(&format!("the scheme must be {}", schemes.join(" or "))));
     }
     if url.host_str().is_none() {
         return Err(refuse("no host"));
     }
     if url.path() != "/" || url.query().is_some() || url.fragment().is_some() || !url.username().is_empty() {
-        return Err(refuse(&format!("only {}://host:port is understood", schemes[0])));
+        return Err(refuse(&format!(
+            "expected {}://host:port, without a path, query or user name",
+            schemes[0]
+        )));
     }
     Ok(url)
 }

@@ -80,27 +80,28 @@ fn describe_alert(alert: AlertDescription, own: Option<&CertificateDer<'static>>
     let said = match alert {
         AlertDescription::CertificateExpired => match parsed.and_then(out_of_date) {
             Some(reason) => format!("the client certificate {reason}"),
-            None => "the client certificate is out of date by the node's clock, and not by this machine's"
+            None => "the client certificate is expired or not yet valid by the node's clock, but valid by \
+                 this host's; check both clocks"
                 .to_owned(),
         },
         AlertDescription::CertificateRevoked => "the client certificate was revoked".to_owned(),
         // `DecryptError` means that a trusted CA has the issuer's name but a different key.
         AlertDescription::UnknownCA | AlertDescription::DecryptError => {
-            "the client certificate is of no CA that the node trusts (`tls.client_authority`)".to_owned()
+            "the client certificate is signed by no CA that the node trusts (`tls.client_authority`)"
+                .to_owned()
         }
-        AlertDescription::CertificateRequired => "the node wants a client certificate".to_owned(),
+        AlertDescription::CertificateRequired => "the node requires a client certificate".to_owned(),
         AlertDescription::BadCertificate
         | AlertDescription::UnsupportedCertificate
         | AlertDescription::CertificateUnknown
         | AlertDescription::AccessDenied => {
             let unnamed = own.and_then(|own| CertificateSubject::of(own).err());
             match unnamed {
-                Some(reason) => format!("the client certificate is not taken: {reason}"),
+                Some(reason) => format!("the client certificate was rejected: {reason}"),
                 None if alert == AlertDescription::UnsupportedCertificate => {
-                    "the client certificate is not made for clients (extended key usage clientAuth)"
-                        .to_owned()
+                    "the client certificate lacks the extended key usage clientAuth".to_owned()
                 }
-                None => format!("the client certificate is not taken ({alert:?})"),
+                None => format!("the client certificate was rejected (TLS alert {alert:?})"),
             }
         }
         _ => return None,
@@ -149,10 +150,10 @@ mod tests {
             (AlertDescription::DecryptError, "no CA that the node trusts"),
             (
                 AlertDescription::CertificateRequired,
-                "wants a client certificate",
+                "requires a client certificate",
             ),
             (AlertDescription::UnsupportedCertificate, "clientAuth"),
-            (AlertDescription::BadCertificate, "not taken"),
+            (AlertDescription::BadCertificate, "was rejected"),
         ] {
             let said = describe_alert(alert, Some(&own)).expect("words");
             assert!(said.contains(part), "{said}");

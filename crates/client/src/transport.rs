@@ -253,7 +253,9 @@ impl Client {
         let body = match outbound::read_body(response, LARGEST_RESPONSE_BYTES).await {
             Ok(Some(body)) => body,
             Ok(None) => {
-                return Attempt::Unknown(format!("the answer has more than {LARGEST_RESPONSE_BYTES} bytes"));
+                return Attempt::Unknown(format!(
+                    "the response is larger than {LARGEST_RESPONSE_BYTES} bytes"
+                ));
             }
             Err(error) => return Attempt::Unknown(outbound::describe(error)),
         };

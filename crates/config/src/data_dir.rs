@@ -21,7 +21,7 @@ pub fn make_data_dir(config: &Config) -> io::Result<()> {
     if mode & 0o077 != 0 {
         tracing::warn!(target: LOG_TARGET,
             mode = format!("{mode:o}"),
-            "the data directory can be entered by others"
+            "other users can access the data directory; change its mode to 0700"
         );
     }
     Ok(())

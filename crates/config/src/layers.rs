@@ -116,7 +116,7 @@ fn every_key() -> toml::Table {
     config.root_token_file = Some(PathBuf::new());
     config.crud = config.crud.with_every_key();
     config.tailnet.name = TailnetName::try_from(config.cluster_name.clone()).ok();
-    toml::Table::try_from(config).expect("a configuration can be written")
+    toml::Table::try_from(config).expect("a configuration is serializable")
 }
 
 pub(super) fn parse(path: &Path, text: &str, overrides: &[Override]) -> Result<Config, ConfigError> {

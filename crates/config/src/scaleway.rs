@@ -26,7 +26,7 @@ pub struct Region(String);
 
 /// A string is not a valid region name.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("a region is two small letters, a hyphen, and three to seven small letters")]
+#[error("a region must be two lower-case letters, a hyphen, and three to seven lower-case letters")]
 pub struct NoRegion;
 
 impl ScalewaySection {
@@ -49,7 +49,7 @@ impl ScalewaySection {
 impl Default for ScalewaySection {
     fn default() -> Self {
         let region = |name: &str, store: &str| {
-            let store = StoreName::new(store).expect("these are short and plain");
+            let store = StoreName::new(store).expect("the default mount paths are valid");
             (Region(name.to_owned()), store)
         };
         Self {

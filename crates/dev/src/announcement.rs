@@ -93,7 +93,7 @@ impl Announcement {
 
     /// The content as one line of JSON.
     pub fn to_json(&self) -> String {
-        serde_json::to_string(self).expect("paths of ours are UTF-8 and everything else is text")
+        serde_json::to_string(self).expect("the paths are UTF-8, and all other fields are serializable")
     }
 
     /// The environment variables for the CLI, followed by those for Vault's and Scaleway's clients.

@@ -41,7 +41,7 @@ impl Folder {
             if !is_empty(&path).map_err(|error| DevError::at(&path, error))? {
                 return Err(DevError::at(
                     &path,
-                    "holds something that `conclave dev` did not make; nothing was touched",
+                    "contains files that `conclave dev` did not make; nothing was changed",
                 ));
             }
             write_mark(&mark).map_err(|error| DevError::at(&mark, error))?;
@@ -50,7 +50,9 @@ impl Folder {
             .map_err(|error| DevError::at(&path, error))?;
         let lock = File::open(&mark).map_err(|error| DevError::at(&mark, error))?;
         lock.try_lock().map_err(|error| match error {
-            fs::TryLockError::WouldBlock => DevError::at(&path, "another `conclave dev` runs this cluster"),
+            fs::TryLockError::WouldBlock => {
+                DevError::at(&path, "another `conclave dev` is running this cluster")
+            }
             fs::TryLockError::Error(error) => DevError::at(&mark, error),
         })?;
         Ok(Self { path, _lock: lock })

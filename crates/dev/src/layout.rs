@@ -87,7 +87,7 @@ impl Layout {
             || options.nodes != ports.nodes().len()
         {
             return Err(DevError(format!(
-                "{} nodes: 1 to {} are possible",
+                "cannot create {} nodes: the number must be 1 to {}",
                 options.nodes,
                 LayoutOptions::MOST_NODES
             )));
@@ -338,7 +338,7 @@ fn make_node(
     let own = node
         .config
         .parent()
-        .expect("a configuration file lies in the node's folder");
+        .expect("a configuration file has a parent directory");
     DirBuilder::new()
         .mode(0o700)
         .create(own)

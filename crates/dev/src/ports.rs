@@ -72,7 +72,7 @@ impl Ports {
             .collect::<Option<_>>()
             .ok_or_else(|| DevError(format!("port {base}: too high for {nodes} nodes")))?;
         if base == 0 {
-            return Err(DevError("port 0 is no base".into()));
+            return Err(DevError("the base port must not be 0".into()));
         }
         for port in chosen.iter().flat_map(NodePorts::all) {
             check_free(port)?;
@@ -89,12 +89,15 @@ impl Ports {
         let needed = nodes.div_ceil(NODES_PER_BLOCK).max(1);
         let candidates: Vec<&[u16]> = blocks.windows(needed).collect();
         if candidates.is_empty() {
-            return Err(DevError(format!("there is no room for {} ports", needed * STEP)));
+            return Err(DevError(format!(
+                "the port range is too small for {} ports",
+                needed * STEP
+            )));
         }
         // Start at a random block, so that clusters that start concurrently rarely collide.
         let mut random = [0; 8];
         rustix::rand::getrandom(&mut random, rustix::rand::GetRandomFlags::empty())
-            .map_err(|error| DevError(format!("randomness: {error}")))?;
+            .map_err(|error| DevError(format!("cannot get random bytes: {error}")))?;
         let start = usize::try_from(u64::from_ne_bytes(random) % candidates.len() as u64).unwrap_or(0);
         for firsts in candidates[start..].iter().chain(&candidates[..start]) {
             let held: Result<Vec<_>, _> = firsts.iter().copied().map(bind).collect();

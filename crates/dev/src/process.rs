@@ -69,7 +69,7 @@ impl NodeProcess {
             .map_err(|error| DevError::at(program, error))?;
         let pid = child
             .id()
-            .ok_or_else(|| DevError(format!("{} ended at once", node.name)))?;
+            .ok_or_else(|| DevError(format!("{} exited immediately", node.name)))?;
         Ok(Self {
             name: node.name.clone(),
             pid,
@@ -85,7 +85,7 @@ impl NodeProcess {
             .child
             .wait()
             .await
-            .expect("a child of ours can be waited for");
+            .expect("a child process can be waited for");
         Stopped(status)
     }
 
@@ -141,9 +141,9 @@ impl NodeProcess {
 impl std::fmt::Display for Stopped {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match (self.0.code(), self.0.signal()) {
-            (Some(code), _) => write!(f, "ended with exit code {code}"),
-            (None, Some(signal)) => write!(f, "was ended by signal {signal}"),
-            (None, None) => f.write_str("ended"),
+            (Some(code), _) => write!(f, "exited with code {code}"),
+            (None, Some(signal)) => write!(f, "was killed by signal {signal}"),
+            (None, None) => f.write_str("exited"),
         }
     }
 }

@@ -34,7 +34,7 @@ pub async fn wait_until_serving(layout: &Layout, time: Duration) -> Result<Readi
                 Ok(readiness) => return Ok(readiness),
                 Err(reason) if is_late => {
                     return Err(DevError(format!(
-                        "the cluster does not serve after {} s: {reason}",
+                        "the cluster is not ready after {} s: {reason}",
                         time.as_secs()
                     )));
                 }

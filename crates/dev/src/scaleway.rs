@@ -30,7 +30,7 @@ impl ScalewayAccess {
     /// Returns the keys of a running cluster. Creates them if they do not exist or were deleted.
     pub async fn of(layout: &Layout) -> Result<Self, DevError> {
         let client = readiness::client(layout)?.with_timeout(REQUEST_TIMEOUT);
-        let refused = |error| DevError(format!("no keys for Scaleway's API could be made: {error}"));
+        let refused = |error| DevError(format!("cannot create the Scaleway API keys: {error}"));
         let path = layout.scaleway_keys();
         if let Some(kept) = Self::read(&path)? {
             let living = client.api_keys().await.map_err(refused)?.keys;
@@ -49,7 +49,7 @@ impl ScalewayAccess {
             project_id: full.project_id,
             region: ScalewaySection::DEFAULT_REGION.to_owned(),
         };
-        let json = serde_json::to_string(&made).expect("texts always have a JSON form");
+        let json = serde_json::to_string(&made).expect("strings are serializable");
         write_private(&path, &json)?;
         Ok(made)
     }

@@ -34,8 +34,11 @@ pub async fn open_with_shares(layout: &Layout, time: Duration) -> Result<Vec<Str
             let first = &layout.nodes()[0];
             let made = until(deadline, async || operator.initialise(first).await).await;
             // If an earlier run was stopped between initializing and storing the keys, they are lost.
-            let hint =
-                |DevError(reason)| DevError(format!("{reason}; without its shares only --fresh helps"));
+            let hint = |DevError(reason)| {
+                DevError(format!(
+                    "{reason}; if its unseal keys are lost, recreate the cluster with --fresh"
+                ))
+            };
             let keys = made.map_err(hint)?;
             write_private(&path, &json!(keys).to_string())?;
             keys

@@ -20,7 +20,7 @@ const REMAINING_TTL_MIN: Duration = Duration::from_secs(30 * 24 * 60 * 60);
 /// expires soon.
 pub async fn api_key_file(layout: &Layout) -> Result<PathBuf, DevError> {
     let client = readiness::client(layout)?.with_timeout(REQUEST_TIMEOUT);
-    let refused = |error| DevError(format!("no key for Tailscale's API could be made: {error}"));
+    let refused = |error| DevError(format!("cannot create the Tailscale API key: {error}"));
     let path = layout.api_key();
     if let Some(id) = stored_key_id(&path)? {
         let living = client.api_keys().await.map_err(refused)?.keys;

@@ -23,7 +23,7 @@ impl Measured {
     /// Creates an empty result for a measured period of this length.
     pub fn new(duration: Duration) -> Self {
         let latencies_us = Histogram::new_with_bounds(1, LONGEST.as_micros() as u64, 3)
-            .expect("three digits of 1 to 600 s are possible");
+            .expect("the histogram's bounds and precision are valid");
         Self {
             duration,
             latencies_us,

@@ -153,9 +153,9 @@ impl fmt::Display for ClosingReason {
         f.write_str(match self {
             Self::Stopping => "the node is stopping",
             Self::Sealed => "the node is sealed",
-            Self::Unavailable => "the node cannot read its records now",
-            Self::Denied => "the caller has no right to it any more",
-            Self::Finished => "all was told",
+            Self::Unavailable => "the node cannot read the audit log now",
+            Self::Denied => "the caller no longer has permission",
+            Self::Finished => "all events were sent",
         })
     }
 }
@@ -188,7 +188,7 @@ impl StreamRequest {
                 _ => return Err(refused("is not known")),
             };
             if earlier {
-                return Err(refused("is there twice"));
+                return Err(refused("is given twice"));
             }
         }
         Ok(request)

@@ -58,8 +58,8 @@ pub enum Access {
 /// A string is not a valid scope.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error(
-    "a scope is auth_keys, oauth_keys, devices:core, api_access_tokens or all, each also with `:read` behind it, or \
-     secrets"
+    "a scope must be secrets, or one of auth_keys, oauth_keys, devices:core, api_access_tokens and all, \
+     optionally followed by `:read`"
 )]
 pub struct NoScope;
 

@@ -59,7 +59,9 @@ impl Archive {
                 may_begin = false;
                 if let Some(missing) = missing {
                     let (first, last) = (missing.start, missing.end - 1);
-                    eprintln!("conclave: records {first} to {last} were pruned before they were archived");
+                    eprintln!(
+                        "conclave: audit entries {first} to {last} were pruned before they were archived"
+                    );
                 }
             }
             let Some(pause) = self.every else {
@@ -70,7 +72,7 @@ impl Archive {
             };
             match archived {
                 Ok(_) => {}
-                Err(error) if is_transient(&error) => say(&format!("conclave: {error}; it is tried again")),
+                Err(error) if is_transient(&error) => say(&format!("conclave: {error}; will retry")),
                 Err(error) => return Err(error.into()),
             }
             tokio::time::sleep(pause).await;

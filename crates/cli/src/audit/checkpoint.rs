@@ -35,7 +35,8 @@ impl Key {
             // Not on standard output: an attacker who has a former key could sign a forged backup or history
             // with it.
             eprintln!(
-                "The log signed with other keys before they were replaced, which vouch only for what you had then: {}",
+                "The log's former keys, which were replaced. Trust them only for checkpoints and backups \
+                 that you obtained before that: {}",
                 keys.former.join(" ")
             );
         }
@@ -60,7 +61,7 @@ pub(super) fn warn_of_missing(format: Format, made: &AuditCheckpoint) {
     if format == Format::Text && !made.unsigned_by.is_empty() {
         let missing = made.unsigned_by.join(", ");
         say(&format!(
-            "Not signed by {missing}. Whoever verifies it wants a majority of the nodes."
+            "Not signed by {missing}. Verification requires signatures from a quorum of the nodes."
         ));
     }
 }

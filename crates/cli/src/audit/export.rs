@@ -62,7 +62,7 @@ impl Export {
             .zip(until_ms)
             .is_some_and(|(since, until)| since >= until)
         {
-            return Err(Failure::Usage("--until is not later than --since".to_owned()));
+            return Err(Failure::Usage("--until must be later than --since".to_owned()));
         }
         let client = self.connection.client()?;
         let previous_size = self.previous.as_deref().map(size_of_checkpoint).transpose()?;
@@ -75,7 +75,8 @@ impl Export {
                 if can_be_repeated {
                     continue;
                 }
-                let reason = "records were pruned before they were read: what was written is not whole";
+                let reason =
+                    "audit entries were pruned during the export, so the output is incomplete; run it again";
                 return Err(ClientError::Unavailable(reason.to_owned()).into());
             };
             file.finish()?;
@@ -84,7 +85,8 @@ impl Export {
                 format!("{records} records of {size}, in {}", self.output.display())
             });
         }
-        let reason = "records are pruned faster than they are read: raise the audit's limit, or archive them";
+        let reason = "audit entries are pruned faster than they are read: raise the limit (`conclave audit \
+             limit`), or archive them";
         Err(ClientError::Unavailable(reason.to_owned()).into())
     }
 
@@ -112,7 +114,7 @@ impl Export {
         match (self.secret.is_empty(), names.is_empty()) {
             (true, _) => Ok(vec![None]),
             (false, true) => {
-                let reason = "no record is about such a secret";
+                let reason = "no audit entry names a secret that matches --secret";
                 Err(ClientError::NotFound(reason.to_owned()).into())
             }
             (false, false) => Ok(names.into_iter().map(Some).collect()),
@@ -155,7 +157,7 @@ impl Export {
                 .since_ms
                 .is_some_and(|since_ms| since_ms > taken.roots.time_ms)
             {
-                return Err(Failure::Usage("--since is later than now".to_owned()));
+                return Err(Failure::Usage("--since is in the future".to_owned()));
             }
             let mut page = client.audit_export(&request).await?;
             let has_pruned = page.pruned.is_some();
@@ -193,10 +195,11 @@ impl Export {
                     // An entry that cannot be decrypted is exported as it is.
                     Fault::Unopened { .. } => {}
                     // So is a forged one.
-                    Fault::Forged { .. } => eprintln!("{fault}. `verify` will say so."),
+                    Fault::Forged { .. } => eprintln!("{fault}. `conclave audit verify` will report this."),
                     // Entries that were pruned before the cluster had proofs left no trace.
                     Fault::MissingAbout(_) if !has_pruned => say(&format!(
-                        "{}: {fault}. They were pruned by an earlier version, which nothing proves: `verify` will say so.",
+                        "{}: {fault}. They were pruned before the cluster had proofs, so `conclave audit \
+                         verify` will report them as missing.",
                         secret.as_deref().unwrap_or_default()
                     )),
                     Fault::Missing(_) | Fault::MissingAbout(_) | Fault::EndUnproven => return Ok(None),
@@ -212,7 +215,7 @@ impl Export {
 
 fn unverifiable(reason: impl std::fmt::Display) -> Failure {
     Failure::Other(format!(
-        "what the cluster gave out is not what it signed: {reason}"
+        "the exported entries do not match the cluster's signed checkpoint: {reason}"
     ))
 }
 

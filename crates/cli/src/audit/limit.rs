@@ -43,8 +43,9 @@ impl Limit {
                 keep_days: Some(status.audit_keep_days),
             }
         } else {
-            self.confirmation
-                .require("Audit records beyond the limits will be removed, or values refused.")?;
+            self.confirmation.require(
+                "Audit entries beyond the new limits will be pruned, or secret reads will be rejected.",
+            )?;
             client.set_audit_limit(&request).await?
         };
         format.print(&now, || {

@@ -75,7 +75,7 @@ impl List {
         }
         let Some(next) = pages.rest() else { return Ok(()) };
         if format == Format::Text {
-            eprintln!("There are more: --limit 0 shows all, --cursor {next} goes on here.");
+            eprintln!("There are more entries: use --limit 0 to show all, or --cursor {next} to continue.");
         }
         format.print(&serde_json::json!({"next": next}), String::new)
     }
@@ -116,7 +116,7 @@ pub(super) fn row(record: &AuditEntry) -> [String; 9] {
         record.attempts.to_string(),
         match (&record.detail, &record.error, &record.principal) {
             (_, Some(error), Some(_)) => format!("FORGED, {error}"),
-            (_, Some(error), None) => format!("cannot be opened: {error}"),
+            (_, Some(error), None) => format!("cannot be decrypted: {error}"),
             (detail, None, _) => {
                 let said = detail.iter().cloned().chain(describe_decision(record));
                 Some(said.collect::<Vec<_>>().join("; "))

@@ -34,8 +34,8 @@ fn milliseconds(time: Timestamp) -> u64 {
 
 fn parse_time(text: &str) -> Result<Timestamp, String> {
     parse_time_at(text.trim(), &Zoned::now()).ok_or_else(|| {
-        "not a time like 2026-01-31T12:00:00Z, \"2026-01-31 12:00\" or yesterday, nor how long ago like 12h or \
-         \"2 days ago\""
+        "expected a time such as 2026-01-31T12:00:00Z, \"2026-01-31 12:00\" or yesterday, or an age such \
+         as 12h or \"2 days ago\""
             .to_owned()
     })
 }
@@ -72,7 +72,7 @@ pub fn parse_duration(text: &str) -> Result<Duration, String> {
     let pause = pause.and_then(|pause| pause.to_duration(SpanRelativeTo::days_are_24_hours()).ok());
     let pause = pause.and_then(|pause| Duration::try_from(pause).ok());
     let pause = pause.filter(|pause| *pause >= Duration::from_secs(1));
-    pause.ok_or_else(|| "no span of a second or more like 10m, 1h or 1d".to_owned())
+    pause.ok_or_else(|| "expected a duration of at least one second, such as 10m, 1h or 1d".to_owned())
 }
 
 #[cfg(test)]

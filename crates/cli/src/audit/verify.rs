@@ -81,8 +81,12 @@ impl Verify {
         }
         match faults {
             0 => Ok(()),
-            1 => Err(Failure::Invalid("the bundle has a fault".to_owned())),
-            faults => Err(Failure::Invalid(format!("the bundle has {faults} faults"))),
+            1 => Err(Failure::Invalid(
+                "verification failed: the bundle has a fault".to_owned(),
+            )),
+            faults => Err(Failure::Invalid(format!(
+                "verification failed: the bundle has {faults} faults"
+            ))),
         }
     }
 
@@ -128,7 +132,7 @@ impl Verify {
                 .pop()
                 .filter(|part| part.leaves.is_some() && reports.is_empty());
             let Some(report) = part else {
-                let what = "it is no part of an archive; verify it alone";
+                let what = "this bundle is not part of an archive; verify it separately";
                 return Err(Failure::Invalid(format!("{}: {what}", bundle.display())));
             };
             together = Some(match together {
@@ -136,7 +140,8 @@ impl Verify {
                 None => report,
             });
         }
-        let mut report = together.ok_or_else(|| Failure::Invalid("the folder has no bundle".to_owned()))?;
+        let mut report =
+            together.ok_or_else(|| Failure::Invalid("the directory contains no audit bundle".to_owned()))?;
         let Range { start, end } = report.leaves.clone().unwrap_or_default();
         let size = report.checkpoint.roots.size;
         if end < size {

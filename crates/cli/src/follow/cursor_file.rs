@@ -29,7 +29,7 @@ impl CursorFile {
     pub fn open(path: &Path) -> Result<Self, Failure> {
         // Reading a pipe would block, and a device stores nothing.
         if path == Path::new("-") || fs::metadata(path).is_ok_and(|there| !there.is_file()) {
-            let reason = "not a regular file, and only one can keep how far it is";
+            let reason = "not a regular file, which --state requires";
             return Err(Failure::Invalid(format!("{}: {reason}", path.display())));
         }
         let file = File::options()
@@ -46,11 +46,12 @@ impl CursorFile {
             .map_err(|error| of_file(path, &error))?;
         let after = match text.trim() {
             "" => None,
-            number => Some(
-                number
-                    .parse()
-                    .map_err(|_| Failure::Invalid(format!("{}: holds no event's number", path.display())))?,
-            ),
+            number => Some(number.parse().map_err(|_| {
+                Failure::Invalid(format!(
+                    "{}: not a --state file: it does not contain an event ID",
+                    path.display()
+                ))
+            })?),
         };
         Ok(Self {
             path: path.to_owned(),

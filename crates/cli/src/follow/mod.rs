@@ -123,12 +123,12 @@ fn print<const COLUMNS: usize>(
 /// Reports a range of pruned events on standard error.
 fn report_pruned(received: &Received) -> Result<(), Failure> {
     let PrunedEvent { first, last } = data(received)?;
-    eprintln!("Events {first} to {last} are gone: they were pruned.");
+    eprintln!("Events {first} to {last} are missing because they were pruned.");
     Ok(())
 }
 
 /// Deserializes an event's `data` field.
 pub fn data<T: serde::de::DeserializeOwned>(received: &Received) -> Result<T, Failure> {
     let data = serde_json::from_value(received.event.data.clone());
-    data.map_err(|error| Failure::Other(format!("an event cannot be understood: {error}")))
+    data.map_err(|error| Failure::Other(format!("cannot parse an event: {error}")))
 }

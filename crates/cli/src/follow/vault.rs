@@ -36,7 +36,7 @@ pub fn write(received: &Received) -> Result<bool, Failure> {
         return report_pruned(received).map(|()| true);
     }
     let event: Event<'_> = serde_json::from_str(&received.json)
-        .map_err(|error| Failure::Other(format!("an event cannot be understood: {error}")))?;
+        .map_err(|error| Failure::Other(format!("cannot parse an event: {error}")))?;
     for line in event.data {
         if !Format::Json.write_line(line.get())? {
             return Ok(false);

@@ -90,7 +90,7 @@ impl Webhook {
             let (reason, asked_for) = match self.post(received).await {
                 Ok(response) if response.status().is_success() => return Ok(()),
                 Ok(response) if response.status() == StatusCode::GONE => {
-                    let refused = format!("event {number} was refused: its receiver is gone for good (410)");
+                    let refused = format!("the webhook rejected event {number} permanently (410 Gone)");
                     return Err(Failure::Invalid(refused));
                 }
                 Ok(response) => (response.status().to_string(), retry_after(response.headers())),
@@ -99,7 +99,7 @@ impl Webhook {
             let wait = jittered(backoff.pause()).max(asked_for.unwrap_or_default().min(LONGEST_RETRY_AFTER));
             let seconds = wait.as_secs_f32();
             say(&format!(
-                "Event {number} was not accepted: {reason}. It is posted again in {seconds:.1} s."
+                "Event {number} was not accepted: {reason}. Retrying in {seconds:.1} s."
             ));
             sleep(wait).await;
         }
@@ -130,7 +130,7 @@ impl Secret {
         let text = text::read(path, 4096).map(Zeroizing::new);
         let text = text.map_err(|fault| Failure::Invalid(fault.to_string()))?;
         Self::parse(credential::trim(&text))
-            .ok_or_else(|| invalid(path, &"not whsec_ and 24 to 64 bytes in base64"))
+            .ok_or_else(|| invalid(path, &"expected whsec_ followed by 24 to 64 bytes in base64"))
     }
 
     fn parse(text: &str) -> Option<Self> {
@@ -152,7 +152,10 @@ fn exposed(path: &Path) -> Option<String> {
     let mode = fs::metadata(path).ok()?.mode() & 0o777;
     let file = path.display();
     (mode & 0o006 != 0).then(|| {
-        format!("{file}: mode {mode:04o} lets every user of this machine sign events; make it 0600, and a new secret")
+        format!(
+            "{file}: mode {mode:04o} lets every local user sign events; change it to 0600 and replace the \
+             secret"
+        )
     })
 }
 
@@ -161,7 +164,7 @@ fn parse_address(text: &str) -> Result<Url, String> {
     if address.scheme() == "https" {
         Ok(address)
     } else {
-        Err("only https is spoken".to_owned())
+        Err("the URL must start with https://".to_owned())
     }
 }
 

@@ -28,7 +28,7 @@ impl MemoryBudget {
     pub(super) async fn enter(&self) -> SemaphorePermit<'_> {
         let kib = self.expected_kib.load(Ordering::Relaxed).clamp(1, BUDGET_KIB);
         let entered = self.kib.acquire_many(kib).await;
-        entered.expect("it is never closed")
+        entered.expect("the semaphore is never closed")
     }
 
     /// Updates the estimate with a secret's actual size.

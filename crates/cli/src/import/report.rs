@@ -129,7 +129,7 @@ impl ImportResult {
         let outcome = match self.only_numbers.as_slice() {
             [] => self.outcome.text(),
             numbers => format!(
-                "{}; deleted or disabled there, so without its value: version {}",
+                "{}; deleted or disabled at the source, so copied without a value: version {}",
                 self.outcome.text(),
                 listed(numbers)
             ),
@@ -161,7 +161,7 @@ impl Outcome {
             Self::Copied => "copied".to_owned(),
             Self::Alike => "alike".to_owned(),
             Self::Differs(reason) => format!("differs: {reason}"),
-            Self::Unreadable => "you may not read it there".to_owned(),
+            Self::Unreadable => "you may not read it at the source".to_owned(),
             Self::Refused(reason) => format!("refused: {reason}"),
             Self::Unfinished => "not finished".to_owned(),
         }
@@ -243,7 +243,7 @@ impl Report {
         let others = self.recorded_count() - copied - alike;
         let others = match others {
             0 => String::new(),
-            others => format!(", {others} to be looked at"),
+            others => format!(", {others} need attention"),
         };
         format!("{copied} copied ({copied_versions} versions), {alike} alike{others}")
     }
@@ -269,14 +269,14 @@ impl Report {
             }
             let left_out = self.plain.left_out + self.attention.left_out;
             if left_out > 0 {
-                text += &format!("and {left_out} more; --json tells of each\n");
+                text += &format!("and {left_out} more; --json lists all\n");
             }
             for (kind, names) in &self.summary.not_copied {
                 let (shown, more) = names.split_at(names.len().min(NOT_COPIED_NAMES_MAX));
                 // The source chose these names: they must not control the terminal.
                 text += &format!("\nNot copied, {kind}: {}", shown.join(", ").escape_debug());
                 if !more.is_empty() {
-                    text += &format!(", and {} more; --json names each", more.len());
+                    text += &format!(", and {} more; --json lists all", more.len());
                 }
             }
             for note in &self.summary.notes {
@@ -297,7 +297,7 @@ impl Report {
         let summary = &self.summary;
         if self.is_interrupted || summary.unfinished > 0 {
             return Err(Failure::Other(
-                "it was broken off; run it again to go on".to_owned(),
+                "the import was interrupted; run it again to continue".to_owned(),
             ));
         }
         if !self.mismatches.is_empty() {
@@ -306,7 +306,7 @@ impl Report {
                 .iter()
                 .map(|(kind, count)| format!("{count} {}", noun(kind, *count)));
             let reason = format!(
-                "these are not here as they are there: {}",
+                "these differ from the source or were rejected: {}",
                 counts.collect::<Vec<_>>().join(", ")
             );
             return Err(Failure::Invalid(reason));
@@ -375,7 +375,10 @@ impl Summary {
     }
 }
 
-#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde hands over a field so")]
+#[expect(
+    clippy::trivially_copy_pass_by_ref,
+    reason = "serde passes the field by reference"
+)]
 fn is_none(count: &usize) -> bool {
     *count == 0
 }

@@ -46,7 +46,8 @@ impl Setec {
         };
         let there = copier.from.list().await.map_err(explain_setec_error)?;
         if there.is_empty() {
-            let reason = "the setec server shows no secret: importing needs `info` and `get` there";
+            let reason =
+                "the setec server lists no secrets; importing requires `info` and `get` on that server";
             return Err(ClientError::NotFound(reason.to_owned()).into());
         }
         let here = copier.to.list().await?;
@@ -75,7 +76,8 @@ impl Setec {
 fn explain_setec_error(error: ClientError) -> ClientError {
     match error {
         ClientError::Other(reason) if reason.contains("unable to identify caller") => {
-            let reason = "the setec server does not know this machine: run the import where its tailnet is";
+            let reason =
+                "the setec server cannot identify this host; run the import on a host in its tailnet";
             ClientError::Denied(reason.to_owned())
         }
         other => other,

@@ -21,7 +21,7 @@ pub(super) fn read(file: Option<&Path>, option: &str, variable: &str) -> Result<
         None => {
             let missing = || {
                 Failure::Usage(format!(
-                    "the other server has to know you: {option}, or {variable}"
+                    "no credential for the source server: pass {option} or set {variable}"
                 ))
             };
             (
@@ -31,7 +31,7 @@ pub(super) fn read(file: Option<&Path>, option: &str, variable: &str) -> Result<
         }
     };
     let Some(key) = credential::parse(&text) else {
-        let reason = format!("{from}: it does not hold one key and nothing else; nothing was sent");
+        let reason = format!("{from}: expected exactly one token or key; nothing was sent");
         return Err(Failure::Invalid(reason));
     };
     Ok(Zeroizing::new(key.to_owned()))

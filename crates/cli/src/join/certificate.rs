@@ -29,10 +29,13 @@ impl Certificate {
     /// It is not a device certificate.
     pub fn read(pem: &str) -> Result<Self, String> {
         let der = CertificateDer::from_pem_slice(pem.as_bytes())
-            .map_err(|_| "it holds no certificate by PEM".to_owned())?;
+            .map_err(|_| "the file contains no PEM certificate".to_owned())?;
         let client = ClientCertificate::of(&der).map_err(|error| error.to_string())?;
         if client.principal.kind() != PrincipalKind::Device {
-            return Err(format!("{} is no machine that joined", client.principal));
+            return Err(format!(
+                "the certificate of {} is not a device certificate",
+                client.principal
+            ));
         }
         let (_, parsed) = X509Certificate::from_der(&der).map_err(|error| error.to_string())?;
         let begins_s = u64::try_from(parsed.validity().not_before.timestamp()).unwrap_or(0);
@@ -50,7 +53,7 @@ impl Certificate {
             return Ok(());
         }
         let ended = format_time(self.ends);
-        let reason = format!("this machine's certificate ended on {ended}; {HOW_TO_JOIN}");
+        let reason = format!("this device's certificate expired on {ended}; {HOW_TO_JOIN}");
         Err(ClientError::Denied(reason).into())
     }
 

@@ -156,7 +156,10 @@ impl DeviceDirectory {
                 return Ok(locked);
             }
             if began.elapsed() > LOCK_TIMEOUT {
-                let reason = format!("{}: another `conclave join` is at work there", self.display());
+                let reason = format!(
+                    "{}: locked by another `conclave` command that is joining or renewing the certificate",
+                    self.display()
+                );
                 return Err(Failure::Other(reason));
             }
             tokio::time::sleep(Duration::from_millis(100)).await;
@@ -200,7 +203,7 @@ impl DirectoryLock<'_> {
         if let Some(pair) = kept.and_then(|kept| NewKeyPair::from_pem(&kept).ok()) {
             return Ok(pair);
         }
-        let failed = |error| Failure::Other(format!("no key pair can be made: {error}"));
+        let failed = |error| Failure::Other(format!("cannot generate a key pair: {error}"));
         let pair = NewKeyPair::generate().map_err(failed)?;
         self.write(asking.file(), &pair.private_key_pem())?;
         Ok(pair)
@@ -233,14 +236,15 @@ impl DirectoryLock<'_> {
         let mut identity = Zeroizing::new(certificate_pem.trim_end().to_owned());
         identity.push('\n');
         identity.push_str(&pair.private_key_pem());
-        let certificate = Certificate::read(&identity)
-            .map_err(|reason| Failure::Other(format!("the node's answer cannot be used: {reason}")))?;
+        let certificate = Certificate::read(&identity).map_err(|reason| {
+            Failure::Other(format!("the node returned an unusable certificate: {reason}"))
+        })?;
         if certificate.has_expired() {
             // Installing it would cause an endless loop of renewals.
             let ends = format_time(certificate.ends);
             return Err(Failure::Other(format!(
-                "the new certificate ends on {ends}, and by this machine's clock that is over: set the clock, and run the \
-                 command again"
+                "the new certificate expires on {ends}, which is in the past by this host's clock: \
+                 correct the clock, and run the command again"
             )));
         }
         self.store_authorities(authorities_pem)?;

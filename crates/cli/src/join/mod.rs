@@ -80,7 +80,9 @@ const LARGEST_KEY_BYTES: u64 = 1_024;
 impl Join {
     pub async fn run(self, format: Format) -> Result<(), Failure> {
         let folder = DeviceDirectory::of(self.device_dir.as_deref()).ok_or_else(|| {
-            Failure::Usage("neither XDG_STATE_HOME nor HOME is set: name a folder with --device-dir".into())
+            Failure::Usage(
+                "neither XDG_STATE_HOME nor HOME is set: specify a directory with --device-dir".into(),
+            )
         })?;
         folder.make()?;
         let key = self.key(&folder)?;
@@ -140,7 +142,7 @@ impl Join {
         let locked = folder.lock().await?;
         let found = match folder.joined() {
             Err(Failure::Invalid(reason)) if key.is_some() => {
-                format.say(&format!("conclave: {reason}; the machine joins anew"));
+                format.say(&format!("conclave: {reason}; joining again"));
                 None
             }
             found => found?,
@@ -155,7 +157,7 @@ impl Join {
         match known {
             Ok(joined) => {
                 if key.is_some_and(|key| key.id() != joined.key) && format == Format::Text {
-                    format.say("This machine has joined already. The key was not used.");
+                    format.say("This machine has already joined. The key was not used.");
                 }
                 report(&joined, &certificate, format)
             }
@@ -163,13 +165,13 @@ impl Join {
             Err(Failure::Client(ClientError::Denied(_))) if key.is_some() => {
                 let why = if certificate.has_expired() {
                     format!(
-                        "this machine's certificate ended on {}",
+                        "this device's certificate expired on {}",
                         format_time(certificate.ends)
                     )
                 } else {
                     "the cluster no longer knows this machine".to_owned()
                 };
-                format.say(&format!("conclave: {why}; it joins anew"));
+                format.say(&format!("conclave: {why}; joining again"));
                 self.join(&locked, key, format).await
             }
             // The approval was withdrawn, and may be given again.
@@ -310,7 +312,10 @@ fn report(joined: &Enrollment, certificate: &Certificate, format: Format) -> Res
     let Enrollment { device, name, .. } = joined;
     let printed = json!({"state": "joined", "device": device, "name": name, "certificate_ends": ends});
     format.print(&printed, || {
-        format!("This machine has joined as {name} (device {device}). Its certificate ends on {ends}, and is renewed before.")
+        format!(
+            "This machine has joined as {name} (device {device}). Its certificate expires on {ends}, and \
+             is renewed before then."
+        )
     })
 }
 
@@ -339,7 +344,7 @@ fn read_key(path: &Path) -> Result<Key, Failure> {
     if !key.starts_with("tskey-") {
         let path = path.display();
         return Err(Failure::Invalid(format!(
-            "{path}: it does not hold one key (tskey-auth-…) and nothing else; nothing was sent"
+            "{path}: expected exactly one auth key (tskey-auth-…); nothing was sent"
         )));
     }
     Ok(Key(Zeroizing::new(key.to_owned())))

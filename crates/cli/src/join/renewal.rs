@@ -42,7 +42,7 @@ pub async fn run_and_renew(
     };
     let ended = tokio::select! {
         ended = command => ended,
-        () = renewing => unreachable!("it goes on until the command ends"),
+        () = renewing => unreachable!("the renewal loop never returns"),
     };
     // If no node was available for the command, a renewal would fail too.
     if !matches!(
@@ -77,11 +77,12 @@ async fn renew_own(format: Format) {
         let renewing = timeout(RENEWAL_TIMEOUT, renew_if_due(folder, RENEWAL_TIMEOUT));
         let renewed = renewing
             .await
-            .unwrap_or_else(|_| Err(Failure::Other("no answer in time".into())));
+            .unwrap_or_else(|_| Err(Failure::Other("the request timed out".into())));
         renewed.map(drop).map_err(|error| {
             let (name, ends) = (&joined.name, format_time(certificate.ends));
             Failure::Other(format!(
-                "the certificate of this machine ({name}) ends on {ends}, and could not be renewed: {error}"
+                "the certificate of this device ({name}) expires on {ends}, and could not be renewed: \
+                 {error}"
             ))
         })
     };

@@ -33,11 +33,11 @@ pub async fn stay(folder: &DeviceDirectory, timeout: Duration, format: Format) -
 async fn call(folder: &DeviceDirectory, timeout: Duration, format: Format) -> Result<(), Failure> {
     if let Some(renewed) = renew_if_due(folder, timeout).await? {
         let ends = format_time(renewed.ends);
-        format.say(&format!("The certificate is renewed, and ends on {ends}."));
+        format.say(&format!("The certificate is renewed, and expires on {ends}."));
         return Ok(());
     }
     let Some((joined, _)) = folder.joined()? else {
-        let reason = format!("{}: what the machine was known by is gone", folder.display());
+        let reason = format!("{}: the device's credentials are missing", folder.display());
         return Err(ClientError::Denied(reason).into());
     };
     let client = Client::new(&folder.settings(&joined, timeout))?;

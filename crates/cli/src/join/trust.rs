@@ -40,8 +40,8 @@ impl Trust {
                 pem::parse_certificates(&told).unwrap_or_default()
             }
             (None, None) => {
-                let message = "by what are the nodes to be known? Give --ca (their CA's PEM file) or --ca-sha256 (its \
-                               fingerprint); nothing was sent";
+                let message = "cannot verify the nodes: pass --ca (their CA's PEM file) or --ca-sha256 (its \
+                     fingerprint); nothing was sent";
                 return Err(Failure::Usage(message.into()));
             }
         };
@@ -58,9 +58,9 @@ impl Trust {
                 Err(Failure::Invalid(message))
             }
             (None, true) => {
-                let message = "the server has no CA with the fingerprint of --ca-sha256: it is another cluster's, or \
-                               somebody stands between; the key was not sent. Where another authority signs the \
-                               API's certificate, give its file with --ca";
+                let message = "the server has no CA with the fingerprint of --ca-sha256, so it belongs to another \
+                     cluster or the connection is intercepted; the key was not sent. If an external CA \
+                     signs the API certificate, pass its file with --ca";
                 Err(ClientError::Denied(message.into()).into())
             }
         }

@@ -55,7 +55,7 @@ pub fn install(log: &LogSection) -> Result<(), String> {
     let writer = thread::Builder::new().name("log".to_owned());
     writer
         .spawn(|| LINES.write_to(output, report_dropped))
-        .map_err(|error| format!("the log cannot be written: {error}"))?;
+        .map_err(|error| format!("cannot start the logging thread: {error}"))?;
     IS_INSTALLED.store(true, Ordering::Release);
     panics::install_hook();
     fatal::say_last_with(fatal_log::log_fatal);
@@ -101,7 +101,7 @@ fn report_dropped(dropped_lines: u64) {
     tracing::warn!(
         target: LOG_TARGET,
         dropped_lines,
-        "lines of this log were dropped since the start: nobody took them from standard error"
+        "log lines have been dropped since startup because standard error was not being read"
     );
 }
 

@@ -102,11 +102,15 @@ impl Source {
                     .all(|letter| letter.is_ascii_alphanumeric() || letter == b'-')
         };
         if !is_plain(region) || !is_plain(project) {
-            let reason = "a region is like fr-par, and a project is named by its id, a UUID";
+            let reason = "--region must be a name such as fr-par, and --project must be the project's UUID";
             return Err(Failure::Usage(reason.to_owned()));
         }
         let http = http.presenting("x-auth-token", key);
-        let unfit = || Failure::Usage("the key cannot be sent: it has characters that none has".to_owned());
+        let unfit = || {
+            Failure::Usage(
+                "the API key contains characters that are not allowed in an HTTP header".to_owned(),
+            )
+        };
         Ok(Self {
             http: http.ok_or_else(unfit)?,
             secrets: format!("/secret-manager/v1beta1/regions/{region}/secrets"),
@@ -153,8 +157,8 @@ impl Source {
     /// Fails if the listing may have missed a secret.
     pub(super) fn check_all_were_listed(&self) -> Result<(), Failure> {
         if self.has_shifted.get() {
-            let reason =
-                "secrets came or went there while they were listed, and one may be left out: run it again";
+            let reason = "secrets were created or deleted at the source during the listing, so the import may have \
+                 missed one; run it again";
             return Err(Failure::Other(reason.to_owned()));
         }
         Ok(())
@@ -257,10 +261,10 @@ impl Source {
         let mut value = Zeroizing::new(vec![0; accessed.data.len() / 4 * 3 + 3]);
         let length = STANDARD.decode_slice(accessed.data, &mut value).ok();
         let broken = |what: &str| CopyError::Secret(Outcome::Refused(format!("version {version}: {what}")));
-        value.truncate(length.ok_or_else(|| broken("its data is not in base64"))?);
+        value.truncate(length.ok_or_else(|| broken("its data is not valid base64"))?);
         let is_whole = |crc32: u32| crc32 == crc32fast::hash(&value);
         if !accessed.data_crc32.is_none_or(is_whole) {
-            return Err(broken("its data does not have its checksum"));
+            return Err(broken("its data does not match its checksum"));
         }
         Ok(value.into())
     }

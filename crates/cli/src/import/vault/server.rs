@@ -43,7 +43,7 @@ impl Server {
     pub(super) fn new(http: KeyedClient, token: &str, namespace: &str) -> Result<Self, Failure> {
         let unfit = |what: &str| {
             Failure::Usage(format!(
-                "the {what} cannot be sent: it has characters that none has"
+                "the {what} contains characters that are not allowed in an HTTP header"
             ))
         };
         let http = http
@@ -132,7 +132,7 @@ impl Server {
     /// The mounts in the namespace that the token has access to.
     pub(super) async fn mounts(&self) -> Result<Mounts, ClientError> {
         let mounts: Option<Mounts> = self.read("sys/internal/ui/mounts").await?;
-        mounts.ok_or_else(|| ClientError::NotFound("there is no such namespace".to_owned()))
+        mounts.ok_or_else(|| ClientError::NotFound("the namespace does not exist".to_owned()))
     }
 }
 

@@ -76,16 +76,17 @@ impl Source {
         let name = mount.trim_matches('/');
         let mounts = server.mounts().await?;
         let Some(mounted) = mounts.secret.get(&format!("{name}/")) else {
-            let reason = format!("the server shows no mount {name:?} to this token");
+            let reason =
+                format!("the source shows no mount {name:?} to this token; check --mount and --namespace");
             return Err(ClientError::NotFound(reason));
         };
         let engine = mounted["type"].as_str().unwrap_or_default();
         // `generic` is the original name of KV v1.
         if !matches!(engine, "kv" | "generic") {
-            let reason = format!("{name:?} is no key/value store there, but of the type {engine:?}");
+            let reason = format!("{name:?} at the source is not a KV mount: its type is {engine:?}");
             return Err(ClientError::Invalid(reason));
         }
-        let unaddressable = || ClientError::Invalid(format!("no path leads to a mount {name:?}"));
+        let unaddressable = || ClientError::Invalid(format!("{name:?} is not a valid mount path"));
         let mut source = Self {
             path: path_of(name).ok_or_else(unaddressable)?,
             id: match mounted["accessor"].as_str() {
@@ -124,7 +125,9 @@ impl Source {
     /// Fails if the token has expired. Otherwise all remaining secrets would be reported as unreadable.
     async fn check_token(&self) -> Result<(), ClientError> {
         if self.can_look_up_token && !is_token_valid(&self.server).await? {
-            return Err(ClientError::Denied("the token lives no longer there".to_owned()));
+            return Err(ClientError::Denied(
+                "the source token has expired or was revoked".to_owned(),
+            ));
         }
         Ok(())
     }
@@ -132,7 +135,7 @@ impl Source {
     /// Copies one secret.
     pub(super) async fn copy(&self, name: &str, to: &Destination) -> Result<ImportResult, ClientError> {
         let Some(path) = path_of(name) else {
-            let reason = "no path leads to it".to_owned();
+            let reason = "its name cannot be used in a URL path".to_owned();
             return Ok(ImportResult::secret(name, Outcome::Refused(reason)));
         };
         let found = match self.has_versions {
@@ -265,8 +268,7 @@ impl Source {
         if self.has_versions
             && let Some(around) = found.data
         {
-            let unclear =
-                |_| CopyError::Secret(Outcome::Refused("its value cannot be understood".to_owned()));
+            let unclear = |_| CopyError::Secret(Outcome::Refused("its value cannot be parsed".to_owned()));
             found = serde_json::from_str(around.get()).map_err(unclear)?;
         }
         // Some servers have versions without data.

@@ -86,7 +86,7 @@ impl TargetCluster {
             return Ok(MountState::Missing);
         }
         let name = full_path(&self.namespace, mount);
-        let unaddressable = || ClientError::Invalid(format!("no path leads to a mount {mount:?}"));
+        let unaddressable = || ClientError::Invalid(format!("{mount:?} is not a valid mount path"));
         let path = path_of(mount).ok_or_else(unaddressable)?;
         let version = if source.has_versions { "2" } else { "1" };
         let mounts = self.server.mounts().await?;
@@ -94,7 +94,8 @@ impl TargetCluster {
             Some(mounted) if mounted["type"] != "kv" => {
                 let engine = mounted["type"].as_str().unwrap_or_default();
                 let reason = format!(
-                    "{name:?} is no key/value store here, but of the type {engine:?}: choose another with --to"
+                    "{name:?} in Conclave is not a KV mount: its type is {engine:?}; choose another path \
+                     with --to"
                 );
                 return Err(ClientError::Invalid(reason).into());
             }
@@ -102,7 +103,8 @@ impl TargetCluster {
                 let here = mounted["options"]["version"].as_str().unwrap_or("1");
                 if here != version {
                     report.note(format!(
-                        "{name} is a store of version {version} there, and of version {here} here: its clients ask for other paths."
+                        "{name} is KV v{version} at the source but KV v{here} in Conclave, so its clients \
+                         need different paths."
                     ));
                 }
                 MountState::Found
@@ -145,7 +147,7 @@ impl TargetCluster {
             }
             Outcome::Copied
         } else {
-            Outcome::Differs("other rules for all its secrets are set here".to_owned())
+            Outcome::Differs("the mount already has a different configuration in Conclave".to_owned())
         };
         report.record(&ImportResult::other("rules of", name, outcome))
     }
@@ -154,7 +156,7 @@ impl TargetCluster {
         let mut above = String::new();
         for part in self.namespace.split('/').filter(|part| !part.is_empty()) {
             let server = Server::new(self.http.clone(), &self.token, &above)?;
-            let unaddressable = || ClientError::Invalid(format!("no namespace is called {part:?}"));
+            let unaddressable = || ClientError::Invalid(format!("{part:?} is not a valid namespace name"));
             let path = format!("sys/namespaces/{}", path_of(part).ok_or_else(unaddressable)?);
             above = full_path(&above, part);
             if server.read::<serde_json::Value>(&path).await?.is_some() {

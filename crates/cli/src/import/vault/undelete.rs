@@ -72,7 +72,8 @@ impl Source {
             }
             undeletions.end(&left)?;
             report.note(format!(
-                "{secret}: version {versions} was left undeleted there, and is deleted again."
+                "{secret}: version {versions} was left undeleted at the source by an earlier import, and \
+                 is deleted again."
             ));
         }
         self.undeletions = Some(undeletions);
@@ -89,7 +90,7 @@ impl Source {
     ) -> Result<Plaintext, CopyError> {
         let refused = |error| match error {
             ClientError::Denied(_) => {
-                let reason = "the token may not undelete it there, and delete it again";
+                let reason = "the source token may not undelete it and delete it again";
                 CopyError::Secret(Outcome::Refused(reason.to_owned()))
             }
             error => source_error(error),
@@ -140,7 +141,8 @@ impl UndeleteJournal {
             format.print_to(Stream::Error, &json!({"undeleted": left}), || {
                 let (secret, versions) = (&left.secret, listed(&left.versions));
                 format!(
-                    "{secret}: version {versions} is left undeleted there; the next import with the same --undelete deletes it"
+                    "{secret}: version {versions} is left undeleted at the source; the next import with \
+                     the same --undelete deletes it"
                 )
             })?;
         }
@@ -159,11 +161,12 @@ impl UndeleteJournal {
             let text =
                 text::read(&path, FILE_BYTES_MAX).map_err(|fault| Failure::Invalid(fault.to_string()))?;
             let undeleted: JournalEntry =
-                serde_json::from_str(&text).map_err(|_| invalid("no import that was broken off wrote it"))?;
+                serde_json::from_str(&text).map_err(|_| invalid("not a journal file of --undelete"))?;
             if undeleted.store != self.store {
                 let store = &undeleted.store;
                 return Err(invalid(&format!(
-                    "an import from {store} was broken off: repeat that one first, or take another folder"
+                    "an import from {store} was interrupted: repeat that one first, or use another \
+                     directory for --undelete"
                 )));
             }
             left.push(undeleted);
@@ -227,7 +230,7 @@ mod tests {
         assert_eq!(left("there").unwrap_or_default(), [other]);
         let refused = left("elsewhere").expect_err("it is another store's");
         assert!(
-            refused.to_string().contains("from there was broken off"),
+            refused.to_string().contains("from there was interrupted"),
             "{refused}"
         );
         fs::write(path.join("x.undeleted"), "{}").expect("written");

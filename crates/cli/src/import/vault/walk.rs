@@ -102,7 +102,7 @@ async fn list(source: &Source, part: PendingPage) -> Result<Listing, ClientError
     let PendingPage { folder, after } = part;
     let Some(page) = source.list(&folder, &after).await? else {
         if folder.is_empty() {
-            let reason = "the token may not list the store there";
+            let reason = "the source token may not list the mount";
             return Err(ClientError::Denied(reason.to_owned()));
         }
         return Ok(Listing {
