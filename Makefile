@@ -83,7 +83,7 @@ references: needs
 
 # The Vault import tests, with OpenBao as the source.
 openbao: needs
-	@test -x "$(OPENBAO)" || { echo 'name the program bao: make openbao OPENBAO=PATH' >&2; exit 2; }
+	@test -x "$(OPENBAO)" || { echo 'OPENBAO must be the path of the bao binary: make openbao OPENBAO=PATH' >&2; exit 2; }
 	@CONCLAVE_VAULT_SERVER="$(OPENBAO)" \
 	  scripts/test --test product -- --ignored import_vault::
 

@@ -22,11 +22,11 @@ def read(line, fields):
     """Parses JSON strictly, so that no content escapes verification: no unknown or duplicate fields, and only integers."""
     def once(pairs):
         if len(dict(pairs)) < len(pairs):
-            sys.exit("a field stands there twice")
+            sys.exit("a JSON field occurs twice")
         return dict(pairs)
-    no_number = lambda text: sys.exit(f"{text} is no integer")
+    no_number = lambda text: sys.exit(f"{text} is not an integer")
     value = json.loads(line, object_pairs_hook=once, parse_float=no_number, parse_constant=no_number)
-    return value if value.keys() <= fields else sys.exit(f"unknown: {sorted(value.keys() - fields)}")
+    return value if value.keys() <= fields else sys.exit(f"unknown fields: {sorted(value.keys() - fields)}")
 
 
 def open_checkpoint(note, verifier_keys):
@@ -38,7 +38,7 @@ def open_checkpoint(note, verifier_keys):
     # sets.
     keys = {(name, key_id): key for (name, key_id), key in keys.items() if name.split("/")[:2] == origin.split("/")}
     if not keys:
-        sys.exit("the checkpoint and the keys are of different logs")
+        sys.exit("the checkpoint and the keys belong to different logs")
     signers = set()
     for line in signatures.splitlines():
         _, name, signature = line.split(" ")
@@ -51,7 +51,7 @@ def open_checkpoint(note, verifier_keys):
     # Every node has the log's shared key, so its signature is accepted only if no node keys are given.
     nodes = {name for name, _ in keys} - {origin} or {origin}
     if 2 * len(signers & nodes) <= len(nodes):
-        sys.exit(f"{len(signers & nodes)} of the {len(nodes)} whose keys are given signed the checkpoint, no majority")
+        sys.exit(f"{len(signers & nodes)} of the {len(nodes)} given keys signed the checkpoint, which is not a majority")
     fields = dict(line.split(" ") for line in rest)
     # The logs that this one continues, and how many entries it inherits from each.
     before = dict(line.split(" ")[1].rsplit(":", 1) for line in rest if line.startswith("continues "))
@@ -123,7 +123,7 @@ def verify(bundle, keys, previous, allow_pruned):
     secret, since, until = head.get("secret"), head.get("since_ms", 0), head.get("until_ms", float("inf"))
     part = head.get("leaves", {"start": first_left, "end": size})  # of an archive
     if "leaves" in head and {"secret", "since_ms", "until_ms"} & head.keys():
-        sys.exit("it is about numbers, and about a secret or a time as well")
+        sys.exit("the bundle has both a range of entry numbers and a secret or time filter")
     faults, seen, outside, gone, commitments = [], [], [0, 0], None, set()
     if end.get("records") != len(lines):
         faults.append("the bundle was cut off")
@@ -158,7 +158,7 @@ def verify(bundle, keys, previous, allow_pruned):
         commitments.add(commitment)
         seen.append((count if secret else number, time, place, leaf, before))
     if not seen or max(outside) > 1:
-        sys.exit("there is no record, or more than one neighbour on a side")
+        sys.exit("the bundle has no entry, or more than one entry on a side of its time range")
     for before, after in zip(seen, seen[1:]):
         if after[0] != before[0] + 1:
             faults.append(f"after record {before[0]} comes {after[0]}: some are missing, moved or doubled")
@@ -184,9 +184,9 @@ def verify(bundle, keys, previous, allow_pruned):
 def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("bundle")
-    parser.add_argument("keys", nargs="+", help="as `conclave audit key` printed them")
+    parser.add_argument("keys", nargs="+", help="the output of `conclave audit key`")
     parser.add_argument("--previous", type=argparse.FileType(), help="a checkpoint that the log must continue")
-    parser.add_argument("--allow-pruned", action="store_true", help="take it for no fault that older records were pruned")
+    parser.add_argument("--allow-pruned", action="store_true", help="accept that older entries were pruned")
     options = parser.parse_args()
     bundles = []
     for line in open(options.bundle, encoding="utf-8"):

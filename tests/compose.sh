@@ -32,14 +32,14 @@ main() {
   docker-compose up --detach
   eventually healthy_nodes 3
 
-  step "a secret outlives its leader"
+  step "a secret survives a failover"
   printf 's3cret' | client put app/database-password
   client status
   leader=$(client health | sed -n 's|^https://\(node-[0-9]\):8200 leader$|\1|p')
   docker-compose kill "$leader"
   expect s3cret "$(client get app/database-password)"
 
-  step "Prometheus saw it"
+  step "Prometheus sees the outage and the recovery"
   docker-compose exec -T prometheus promtool check config /etc/prometheus/prometheus.yml
   eventually tells "up{instance=\"$leader:8202\"}" 0
   docker-compose start "$leader"
@@ -52,7 +52,7 @@ main() {
   docker-compose kill -s HUP node-1 node-2 node-3
   eventually tells 'sum(conclave_reloads_total - conclave_reload_errors_total)' 3
 
-  step "a program outside of the containers is a client"
+  step "a client outside the containers reads the secret"
   mkdir "$folder/client"
   docker-compose run --rm -T --entrypoint tar client -C /etc/conclave/keys -c . | tar -x -C "$folder/client"
   expect s3cret "$(nsenter --net --target "$engine" \
@@ -74,7 +74,7 @@ stop() {
 }
 
 make_prometheus_image() {
-  step "make the image of Prometheus"
+  step "build the Prometheus image"
   (cd "$folder" && apt-get update -q >/dev/null && apt-get download -q prometheus)
   dpkg-deb --fsys-tarfile "$folder"/prometheus_*.deb | tar -C "$folder/debian" -x ./usr/bin
   install -d -o 65534 -g 65534 "$folder/debian/prometheus"
@@ -87,7 +87,7 @@ make_prometheus_image() {
 # container that requests it. In that case, override the request with the current limit.
 lift_no_limit_in_vain() {
   if (ulimit -H -l unlimited) 2>/dev/null; then return; fi
-  echo "the limit of locked memory stays as it is here"
+  echo "the locked-memory limit cannot be raised on this host; keeping the current one"
   local node bytes=$(($(ulimit -H -l) * 1024))
   {
     echo 'services:'

@@ -56,12 +56,12 @@ in_kubernetes() {
   expect no "$(account_may patch pods/conclave-0)"
   expect yes "$(account_may patch pods/conclave-0 --subresource status)"
 
-  step "machines are drained one by one, and clients notice nothing"
+  step "hosts are drained one by one without affecting clients"
   local number other
   for number in 1 2 3; do
     other=$((number % 3 + 1))
     drain $number 60s
-    if drain $other 5s; then echo "a second one was drained"; exit 1; fi
+    if drain $other 5s; then echo "a second host was drained, which loses the quorum"; exit 1; fi
     kubectl uncordon machine-$other
     expect s3cret "$(conclave get app/database-password)"
     printf x | conclave put "drained/$number"
@@ -76,7 +76,7 @@ in_kubernetes() {
   eventually ready secrets
   expect 3 "$(conclave cluster list --json | grep -o '"voter":true' | wc -l)"
 
-  step "grants count without a restart"
+  step "grants take effect without a restart"
   local before
   before=$(pods)
   echo '"cn:operator" = [{ action = ["audit", "operate"] }]' >"$folder/grants.toml"
@@ -86,14 +86,14 @@ in_kubernetes() {
   eventually conclave get app/database-password
   expect "$before" "$(pods)"
 
-  step "settings want a restart, of one node after the other"
+  step "a changed setting causes a rolling restart"
   upgrade --set 'settings.limits\.connections=500' --wait --timeout 5m
   eventually is_rolled_out
   [ "$before" != "$(pods)" ] || { echo "no pod was replaced"; exit 1; }
   expect s3cret "$(conclave get app/database-password)"
-  if upgrade --set nodes=1; then echo "two of three were taken away"; exit 1; fi
+  if upgrade --set nodes=1; then echo "the chart allowed removing two of three nodes"; exit 1; fi
 
-  step "people open nodes"
+  step "operators unseal the nodes"
   make_namespace people
   helm install conclave deployment/helm/conclave --namespace people --set storage.className=disks,seal.from=shares \
     --set resources.requests.cpu=100m
@@ -204,7 +204,7 @@ open_by_hand() {
   for node in 0 1 2; do unseal $node "$keys"; done
   eventually ready people
 
-  step "a pod that started anew waits for them, and the others go on"
+  step "a restarted pod waits to be unsealed while the others keep serving"
   kubectl --namespace people delete pod conclave-2
   forward 2
   eventually is_sealed 2

@@ -44,11 +44,11 @@ main() {
   step "an upgrade restarts the node and keeps its configuration"
   process=$(inside systemctl show --property MainPID conclave)
   inside dpkg --install /root/newer.deb
-  [ "$process" != "$(inside systemctl show --property MainPID conclave)" ] || { echo "it was not restarted"; exit 1; }
+  [ "$process" != "$(inside systemctl show --property MainPID conclave)" ] || { echo "the node was not restarted"; exit 1; }
   eventually client health
   expect s3cret "$(client get app/database-password)"
 
-  step "removed, it stops and leaves configuration, keys and data; installed again, it goes on"
+  step "removal stops the node and keeps configuration, keys and data; reinstalling resumes it"
   inside dpkg --remove conclave
   expect inactive "$(inside systemctl is-active conclave || true)"
   inside ls /etc/conclave/node.toml
@@ -56,7 +56,7 @@ main() {
   eventually client health
   expect s3cret "$(client get app/database-password)"
 
-  step "purged, it leaves only keys and data"
+  step "a purge leaves only keys and data"
   inside dpkg --purge conclave
   expect keys "$(inside ls /etc/conclave)"
   inside ls /etc/conclave/keys/seal.key /var/lib/conclave/log/CURRENT

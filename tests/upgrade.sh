@@ -25,7 +25,7 @@ main() {
   put_without_end &
   load=$!
 
-  step "node-1 there and back"
+  step "upgrade node-1 and roll it back"
   had_segments=$(find "$folder/cluster/node-1/data/log" -name '*.segment')
   run_with "$program" node-1
   stop_node node-1
@@ -45,7 +45,7 @@ main() {
     "$program" seal rotate --wait
   done
 
-  step "write by way of Vault's API, at each node"
+  step "write through the Vault API on each node"
   nodes=${CONCLAVE_ADDRESSES//https:\/\//}
   # The Vault API becomes available once all nodes support its state machine version.
   eventually vault --output /dev/null --data '{"data":{"value":"kept"}}' \

@@ -100,7 +100,7 @@ static char *names_in(int descriptor) {
   FILE *out = open_memstream(&text, &length);
   int again = openat(descriptor, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
   DIR *directory = again >= 0 ? fdopendir(again) : NULL;
-  if (!out || !directory) give_up("a directory's names cannot be read");
+  if (!out || !directory) give_up("cannot read a directory");
   for (struct dirent *entry; (entry = readdir(directory));) {
     if (!strcmp(entry->d_name, ".") || !strcmp(entry->d_name, "..")) continue;
     struct statx found;
@@ -144,7 +144,7 @@ static int noted_sync(int descriptor, long call) {
   int result = (int)syscall(call, descriptor);
   if (result == 0 && line) {
     size_t length = strlen(line);
-    if (write(sync_log(), line, length) != (ssize_t)length) give_up("a sync cannot be noted");
+    if (write(sync_log(), line, length) != (ssize_t)length) give_up("cannot log a sync");
   }
   free(line);
   if (result == 0 && overwritten() >= 0 && look(descriptor, "", &before, &identity) == 0)
@@ -164,10 +164,10 @@ static void keep_bytes(int descriptor, size_t length, off_t at) {
   char *record = malloc(sizeof header + length);
   if (!record) give_up("no memory");
   memcpy(record, header, sizeof header);
-  if (pread(descriptor, record + sizeof header, length, at) != (ssize_t)length) give_up("old bytes cannot be read");
+  if (pread(descriptor, record + sizeof header, length, at) != (ssize_t)length) give_up("cannot read the bytes to be overwritten");
   int out = openat(overwritten(), name_of(&identity).text, O_WRONLY | O_APPEND | O_CREAT | O_CLOEXEC, 0600);
   if (out < 0 || write(out, record, sizeof header + length) != (ssize_t)(sizeof header + length))
-    give_up("old bytes cannot be kept");
+    give_up("cannot save the bytes to be overwritten");
   close(out);
   free(record);
 }

@@ -19,27 +19,34 @@ async fn two_nodes_clocks_an_hour_apart() {
     // The leader's clock jumps an hour ahead of the others'.
     let bad = cluster.leader().await;
     cluster.set_clock_offset_ms(bad, HOUR_MS);
-    eventually("the node with the wrong clock hands over", PATIENCE, async || {
-        let status = cluster.status(bad).await.ok_or("it does not answer")?;
-        let other_leads = status.leader_id.is_some() && status.leader_id != status.node_id;
-        if other_leads && status.clock_refuses_lead {
-            assert!(status.clock_skew_ms.is_some_and(|skew| skew > HOUR_MS - 60_000));
-            Ok(())
-        } else {
-            Err(format!("{status:?}"))
-        }
-    })
+    eventually(
+        "the node with the wrong clock transfers leadership",
+        PATIENCE,
+        async || {
+            let status = cluster.status(bad).await.ok_or("the node does not respond")?;
+            let other_leads = status.leader_id.is_some() && status.leader_id != status.node_id;
+            if other_leads && status.clock_refuses_lead {
+                assert!(status.clock_skew_ms.is_some_and(|skew| skew > HOUR_MS - 60_000));
+                Ok(())
+            } else {
+                Err(format!("{status:?}"))
+            }
+        },
+    )
     .await;
     for number in 0..20_u32 {
         let value = format!("value {number}");
         client
             .put("app/key", value.as_bytes())
             .await
-            .expect("writes go on");
+            .expect("writes continue");
     }
     // Writes through the node with the wrong clock succeed too.
     let through = cluster.client_of(bad);
-    through.put("app/other", b"through it").await.expect("it serves");
+    through
+        .put("app/other", b"through it")
+        .await
+        .expect("the node serves requests");
     assert_time_is_right(&cluster).await;
 
     // The node is never elected while its clock is wrong.
@@ -51,7 +58,7 @@ async fn two_nodes_clocks_an_hour_apart() {
     // Once its clock is corrected, it may lead again.
     cluster.set_clock_offset_ms(bad, 0);
     eventually("its clock is right again", PATIENCE, async || {
-        let status = cluster.status(bad).await.ok_or("it does not answer")?;
+        let status = cluster.status(bad).await.ok_or("the node does not respond")?;
         if status.clock_refuses_lead {
             Err(format!("{status:?}"))
         } else {
@@ -83,21 +90,25 @@ async fn a_node_with_a_wrong_clock_is_not_elected_after_a_failover() {
         client
             .put("app/key", value.as_bytes())
             .await
-            .expect("writes go on");
+            .expect("writes continue");
     }
     assert_time_is_right(&cluster).await;
     cluster.restart(leader).await;
     // A majority agrees again.
-    eventually("a node with a right clock leads", PATIENCE, async || {
-        let leads = cluster.leader().await;
-        if leads == leader || leads == good {
-            Ok(())
-        } else {
-            Err(format!("node {leads} leads"))
-        }
-    })
+    eventually(
+        "a node with a correct clock is the leader",
+        PATIENCE,
+        async || {
+            let leads = cluster.leader().await;
+            if leads == leader || leads == good {
+                Ok(())
+            } else {
+                Err(format!("node {leads} leads"))
+            }
+        },
+    )
     .await;
-    client.put("app/key", b"after").await.expect("writes go on");
+    client.put("app/key", b"after").await.expect("writes continue");
     assert_time_is_right(&cluster).await;
 }
 
@@ -117,7 +128,7 @@ async fn no_two_clocks_agree() {
             client
                 .put("app/key", value.as_bytes())
                 .await
-                .expect("writes go on");
+                .expect("writes continue");
         }
         cluster.restart(leader).await;
         assert_time_is_right(&cluster).await;
@@ -135,8 +146,14 @@ async fn assert_time_is_right(cluster: &TestCluster) {
             continue;
         };
         let ahead_ms = status.state_time_ms.saturating_sub(now_ms);
-        assert!(ahead_ms < TOLERANCE_MS, "the state's time is {ahead_ms} ms ahead");
+        assert!(
+            ahead_ms < TOLERANCE_MS,
+            "the state machine's time is {ahead_ms} ms ahead"
+        );
         let behind_ms = now_ms.saturating_sub(status.state_time_ms);
-        assert!(behind_ms < 60_000, "the state's time is {behind_ms} ms behind");
+        assert!(
+            behind_ms < 60_000,
+            "the state machine's time is {behind_ms} ms behind"
+        );
     }
 }

@@ -69,14 +69,14 @@ async fn corrupt_files_are_detected_and_named() {
         let before = log_of(&cluster, node).len();
         cluster.spawn(node);
         let ended = cluster.wait_for_end(node).await;
-        assert!(!ended.success(), "{what}: the node ended as if nothing was wrong");
+        assert!(!ended.success(), "{what}: the node exited successfully");
         let said = log_of(&cluster, node).split_off(before);
         let name = file.file_name().and_then(|name| name.to_str()).expect("a name");
         // For a missing file, the error may name the directory instead.
         let lost = matches!(damage, Damage::Remove) && said.contains(&*data_dir.to_string_lossy());
         assert!(said.contains(name) || lost, "{what}: {name} is not named: {said}");
-        eprintln!("{what}: refused, naming {name}");
-        fs::remove_dir_all(&data_dir).expect("the damaged disk is taken out");
+        eprintln!("{what}: rejected, naming {name}");
+        fs::remove_dir_all(&data_dir).expect("the corrupt disk is removed");
         copy_directory(&whole, &data_dir);
     }
 
@@ -91,16 +91,16 @@ async fn corrupt_files_are_detected_and_named() {
     let newest = OpenOptions::new()
         .write(true)
         .open(&file)
-        .expect("the file is there");
+        .expect("the file exists");
     let length = newest.metadata().expect("its length").len();
-    newest.set_len(length - 3).expect("the file is cut");
+    newest.set_len(length - 3).expect("the file is truncated");
     cluster.restart(node).await;
     let name = file.file_name().and_then(|name| name.to_str()).expect("a name");
     let said = log_of(&cluster, node);
     let found = said
         .lines()
         .any(|line| line.contains(name) && line.contains("torn tail"));
-    assert!(found, "nothing is said of the cut {name}");
+    assert!(found, "the truncation of {name} was not logged");
 
     // No acknowledged write was lost.
     ledger.assert_kept(&cluster.client()).await;
@@ -137,7 +137,7 @@ async fn a_corrupt_snapshot_is_never_used() {
         let found = said
             .lines()
             .any(|line| line.contains(said_of_it) && line.contains("snapshots"));
-        assert!(found, "nothing is said of the damaged {}", file.display());
+        assert!(found, "the corruption of {} was not logged", file.display());
     }
 
     // Corrupt the snapshot that the leader sends, in a file that it does not share with the database.
@@ -154,7 +154,7 @@ async fn a_corrupt_snapshot_is_never_used() {
     let found = said
         .lines()
         .any(|line| line.contains(name) && line.contains("damaged"));
-    assert!(found, "the damaged {name} was sent without a word");
+    assert!(found, "the corrupt {name} was sent without an error");
     cluster.assert_digests_agree().await;
 }
 
@@ -175,9 +175,9 @@ async fn one_changed_byte_in_a_cold_row_is_found_by_verify() {
     assert!(said.contains(&cluster.node(node).name));
     assert!(
         !cluster.wait_for_end(node).await.success(),
-        "a damaged node goes on"
+        "a corrupt node keeps running"
     );
-    fs::remove_dir_all(&cluster.node(node).data_dir).expect("the damaged disk is taken out");
+    fs::remove_dir_all(&cluster.node(node).data_dir).expect("the corrupt disk is removed");
     cluster.restart(node).await;
     // Wait until this node votes again. Until then the quorum needs the next node, which would keep serving
     // despite corruption.
@@ -195,7 +195,7 @@ async fn one_changed_byte_in_a_cold_row_is_found_by_verify() {
     assert!(said.contains(&cluster.node(node).name), "{said}");
     assert!(
         !cluster.wait_for_end(node).await.success(),
-        "a damaged node goes on"
+        "a corrupt node keeps running"
     );
     assert!(log_of(&cluster, node).contains("is not what was written"));
     // When a supervisor restarts the node, it stays halted and explains how to recover.
@@ -203,7 +203,7 @@ async fn one_changed_byte_in_a_cold_row_is_found_by_verify() {
     cluster.spawn(node);
     assert!(
         !cluster.wait_for_end(node).await.success(),
-        "it serves what it knows to be damaged"
+        "the node serves data that it knows to be corrupt"
     );
     let said = log_of(&cluster, node).split_off(before);
     assert!(said.contains("conclave cluster replace"), "{said}");
@@ -218,7 +218,7 @@ async fn one_changed_byte_in_a_cold_row_is_found_by_verify() {
         !rescan.status.success() && said.contains("do not give the digest"),
         "{said}"
     );
-    fs::remove_dir_all(&cluster.node(node).data_dir).expect("the damaged disk is taken out");
+    fs::remove_dir_all(&cluster.node(node).data_dir).expect("the corrupt disk is removed");
     cluster.restart(node).await;
     cluster.assert_digests_agree().await;
     // The node's old incarnation cannot be scanned, and stays a member until the membership change completes.
@@ -239,14 +239,14 @@ async fn a_node_with_a_corrupt_keyring_halts() {
     cluster.spawn(node);
     assert!(
         !cluster.wait_for_end(node).await.success(),
-        "a damaged node goes on"
+        "a corrupt node keeps running"
     );
     let said = log_of(&cluster, node).split_off(before);
     assert!(said.contains("the keyring cannot be read"), "{said}");
     let is_named = |file: &PathBuf| said.contains(&*file.file_name().expect("a name").to_string_lossy());
     assert!(files.iter().any(is_named), "none of {files:?} is named: {said}");
 
-    fs::remove_dir_all(&cluster.node(node).data_dir).expect("the damaged disk is taken out");
+    fs::remove_dir_all(&cluster.node(node).data_dir).expect("the corrupt disk is removed");
     cluster.restart(node).await;
     cluster.assert_digests_agree().await;
 }
@@ -262,23 +262,23 @@ enum Damage {
 impl Damage {
     fn inflict(self, path: &Path) {
         if matches!(self, Self::Remove) {
-            return fs::remove_file(path).expect("the file is there");
+            return fs::remove_file(path).expect("the file exists");
         }
         let file = OpenOptions::new()
             .read(true)
             .write(true)
             .open(path)
-            .expect("the file is there");
+            .expect("the file exists");
         let length = file.metadata().expect("its length").len();
         let flip = |at: u64| {
             let mut byte = [0];
-            file.read_exact_at(&mut byte, at).expect("the byte is there");
+            file.read_exact_at(&mut byte, at).expect("the byte exists");
             byte[0] ^= 0x10;
             file.write_all_at(&byte, at).expect("the byte is written");
         };
         match self {
             Self::FlipEarly => flip(length / 8),
-            Self::CutHalf => file.set_len(length / 2).expect("the file is cut"),
+            Self::CutHalf => file.set_len(length / 2).expect("the file is truncated"),
             Self::Remove => {}
         }
     }
@@ -299,7 +299,7 @@ async fn with_snapshots() -> TestCluster {
     }
     eventually("every node has taken a snapshot", PATIENCE, async || {
         for node in 0..3 {
-            let status = cluster.status(node).await.ok_or("it does not answer")?;
+            let status = cluster.status(node).await.ok_or("the node does not respond")?;
             if status.purged_index.is_none() {
                 return Err(format!("{status:?}"));
             }
@@ -316,12 +316,12 @@ fn largest(data_dir: &Path, begins: &str, contains: &str) -> PathBuf {
     let found = files.into_iter().filter(|file| {
         let within = file
             .strip_prefix(data_dir)
-            .expect("it lies below")
+            .expect("the file is in the directory")
             .to_string_lossy();
         let name = file.file_name().expect("a name").to_string_lossy();
         within.starts_with(begins) && name.contains(contains)
     });
-    let size = |file: &PathBuf| fs::metadata(file).expect("the file is there").len();
+    let size = |file: &PathBuf| fs::metadata(file).expect("the file exists").len();
     found
         .max_by_key(size)
         .unwrap_or_else(|| panic!("{}: no {begins}…{contains}", data_dir.display()))
@@ -403,7 +403,7 @@ fn change_a_byte_of_a_value(data_dir: &Path, value: Value) -> Vec<PathBuf> {
     }
     assert!(
         !changed.is_empty(),
-        "{}: no such value lies in a table",
+        "{}: no table file has such a value",
         data_dir.display()
     );
     changed

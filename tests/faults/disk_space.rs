@@ -31,15 +31,19 @@ async fn low_disk_space_is_handled_and_recovered_from() {
     // Fill the leader's disk.
     let full = cluster.leader().await;
     figures.set(full, BELOW_RESERVE);
-    eventually("the node with the full disk hands over", PATIENCE, async || {
-        let status = cluster.status(full).await.ok_or("it does not answer")?;
-        let other_leads = status.leader_id.is_some() && status.leader_id != status.node_id;
-        if other_leads && status.out_of_space {
-            Ok(())
-        } else {
-            Err(format!("{status:?}"))
-        }
-    })
+    eventually(
+        "the node with the full disk transfers leadership",
+        PATIENCE,
+        async || {
+            let status = cluster.status(full).await.ok_or("the node does not respond")?;
+            let other_leads = status.leader_id.is_some() && status.leader_id != status.node_id;
+            if other_leads && status.out_of_space {
+                Ok(())
+            } else {
+                Err(format!("{status:?}"))
+            }
+        },
+    )
     .await;
     let health = cluster.client_of(full).health().await.expect("its health");
     assert_eq!(health.state, HealthState::NoSpace);
@@ -52,9 +56,9 @@ async fn low_disk_space_is_handled_and_recovered_from() {
         client
             .put("app/key", value.as_bytes())
             .await
-            .expect("the cluster goes on");
+            .expect("the cluster keeps serving");
     }
-    let status = cluster.status(full).await.expect("it answers");
+    let status = cluster.status(full).await.expect("the node responds");
     assert!(status.halted.is_none());
     eprintln!(
         "the full disk's log stayed at {stays_at:?}, it is at {:?}",
@@ -64,7 +68,7 @@ async fn low_disk_space_is_handled_and_recovered_from() {
     // The node resumes automatically.
     figures.set(full, PLENTY);
     eventually("the node resumes", PATIENCE, async || {
-        let status = cluster.status(full).await.ok_or("it does not answer")?;
+        let status = cluster.status(full).await.ok_or("the node does not respond")?;
         if status.out_of_space {
             Err(format!("{status:?}"))
         } else {
@@ -100,7 +104,7 @@ async fn low_disk_space_is_handled_and_recovered_from() {
         .body(r#"{"Name":"app/refused","Value":"dG9vIG11Y2g="}"#)
         .send()
         .await
-        .expect("an answer");
+        .expect("a response");
     assert_eq!(refused.status().as_u16(), 500);
     assert!(refused.headers().contains_key("Retry-After"));
     let reason = refused.text().await.expect("a reason");
@@ -108,9 +112,9 @@ async fn low_disk_space_is_handled_and_recovered_from() {
     // Revocation must work, because an attacker may have filled the disks.
     let said = cluster.succeed(&["pki", "revoke", "--fingerprint", &"5f".repeat(32)]);
     assert!(said.contains("is revoked"), "{said}");
-    client.delete("app/key").await.expect("what frees space passes");
+    client.delete("app/key").await.expect("a deletion succeeds");
     (0..3).for_each(|node| figures.set(node, PLENTY));
-    eventually("the cluster takes writes again", PATIENCE, async || {
+    eventually("the cluster accepts writes again", PATIENCE, async || {
         client
             .put("app/after", b"there is space")
             .await
@@ -142,7 +146,7 @@ async fn space_is_freed_despite_an_uncommitted_entry(cluster: &mut TestCluster, 
     for node in followers {
         cluster.spawn(node);
     }
-    eventually("what frees space passes", PATIENCE, async || {
+    eventually("a deletion succeeds", PATIENCE, async || {
         client.delete("app/goes").await.map_err(|error| error.to_string())
     })
     .await;
@@ -151,7 +155,7 @@ async fn space_is_freed_despite_an_uncommitted_entry(cluster: &mut TestCluster, 
     let refused = hasty.put("app/too-much", b"no space").await;
     assert!(refused.is_err(), "{refused:?}");
     (0..3).for_each(|node| figures.set(node, PLENTY));
-    eventually("the cluster takes writes again", PATIENCE, async || {
+    eventually("the cluster accepts writes again", PATIENCE, async || {
         client
             .put("app/resumed", b"there is space")
             .await
@@ -170,7 +174,7 @@ struct FreeSpace(tempfile::TempDir);
 
 impl FreeSpace {
     fn new() -> Self {
-        let figures = Self(tempfile::tempdir().expect("a temporary folder"));
+        let figures = Self(tempfile::tempdir().expect("a temporary directory"));
         (0..3).for_each(|node| figures.set(node, PLENTY));
         figures
     }
@@ -181,8 +185,8 @@ impl FreeSpace {
 
     fn set(&self, node: usize, free_bytes: u64) {
         let next = self.0.path().join("next");
-        fs::write(&next, free_bytes.to_string()).expect("the figure is written");
+        fs::write(&next, free_bytes.to_string()).expect("the free space file is written");
         // Rename, so that a node never reads a partly written file.
-        fs::rename(&next, self.file(node)).expect("the figure is put in its place");
+        fs::rename(&next, self.file(node)).expect("the free space file is renamed");
     }
 }

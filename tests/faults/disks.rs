@@ -52,12 +52,15 @@ async fn wiped_and_stale_disks_rejoin_as_new_incarnations() {
     .await;
     cluster.kill(old).await;
     let data_dir = cluster.node(old).data_dir.clone();
-    fs::remove_dir_all(&data_dir).expect("the disk is taken out");
+    fs::remove_dir_all(&data_dir).expect("the disk is removed");
     copy_directory(&yesterday, &data_dir);
     cluster.spawn(old);
     wait_until_rejoined(&cluster, old, &mut used).await;
     let log = fs::read_to_string(&cluster.node(old).log).expect("its log");
-    assert!(log.contains("older than what node"), "it does not say why");
+    assert!(
+        log.contains("older than what node"),
+        "the node did not log the reason"
+    );
 
     let ledger = load.stop().await;
     assert_eq!(ledger.failed, Vec::<String>::new());
@@ -80,15 +83,15 @@ async fn a_disk_of_another_cluster_is_rejected() {
     let data_dir = cluster.node(follower).data_dir.clone();
     let aside = cluster.path().join("aside");
     cluster.kill(follower).await;
-    fs::rename(&data_dir, &aside).expect("its own disk is taken out");
+    fs::rename(&data_dir, &aside).expect("the node's own disk is removed");
     copy_directory(&other.node(follower).data_dir, &data_dir);
     cluster.spawn(follower);
-    eventually("the foreign disk is refused", PATIENCE, async || {
+    eventually("the foreign disk is rejected", PATIENCE, async || {
         let log = fs::read_to_string(&cluster.node(follower).log).unwrap_or_default();
         if log.contains("a disk of another cluster") {
             Ok(())
         } else {
-            Err("its log says nothing of it".to_owned())
+            Err("the node has not logged it".to_owned())
         }
     })
     .await;
@@ -99,7 +102,7 @@ async fn a_disk_of_another_cluster_is_rejected() {
 
     // With its own disk it recovers.
     cluster.kill(follower).await;
-    fs::remove_dir_all(&data_dir).expect("the foreign disk is taken out");
+    fs::remove_dir_all(&data_dir).expect("the foreign disk is removed");
     fs::rename(&aside, &data_dir).expect("its own disk is put back");
     cluster.restart(follower).await;
     assert_eq!(
@@ -111,14 +114,14 @@ async fn a_disk_of_another_cluster_is_rejected() {
     cluster.kill(follower).await;
     let neighbour = cluster.node((follower + 1) % 3).data_dir.clone();
     cluster.kill((follower + 1) % 3).await;
-    fs::remove_dir_all(&data_dir).expect("its own disk is taken out");
+    fs::remove_dir_all(&data_dir).expect("the node's own disk is removed");
     copy_directory(&neighbour, &data_dir);
     cluster.spawn(follower);
     assert!(!cluster.wait_for_end(follower).await.success());
     let log = fs::read_to_string(&cluster.node(follower).log).expect("its log");
     assert!(
         log.contains("refusing another's disk"),
-        "it does not say why it ended"
+        "the node did not log why it exited"
     );
 }
 
@@ -129,7 +132,7 @@ async fn two_wipes_lose_nothing() {
     assert_eq!(cluster.client().put("app/before", b"first").await, Ok(1));
     let mut used = ids(&cluster).await;
     let first = cluster.leader().await;
-    let term = cluster.status(first).await.expect("it answers").term;
+    let term = cluster.status(first).await.expect("the node responds").term;
     let (second, third) = ((first + 1) % 3, (first + 2) % 3);
     cluster.kill(third).await;
     assert_eq!(cluster.client().put("app/key", b"on two").await, Ok(1));
@@ -151,7 +154,7 @@ async fn two_wipes_lose_nothing() {
     let from = Instant::now();
     while from.elapsed() < OBSERVATION_TIME {
         for node in [second, third] {
-            let status = cluster.status(node).await.expect("it answers");
+            let status = cluster.status(node).await.expect("the node responds");
             // The node with the entry may still be reported as the leader of its term.
             assert!(status.term <= term, "an election without the entry: {status:?}");
             assert_ne!(status.role, NodeRole::Leader);
@@ -166,7 +169,7 @@ async fn two_wipes_lose_nothing() {
     wait_until_rejoined(&cluster, second, &mut used).await;
     let client = cluster.client();
     for (name, value) in [("app/before", &b"first"[..]), ("app/key", b"on two")] {
-        let got = client.get(name, None).await.expect("it is there");
+        let got = client.get(name, None).await.expect("it exists");
         assert_eq!(got.value.as_slice(), value);
     }
     cluster.assert_digests_agree().await;
@@ -180,7 +183,7 @@ async fn ids(cluster: &TestCluster) -> BTreeSet<u64> {
 /// Waits until a node has replaced its old incarnation as a voter, under an ID that was never used before.
 async fn wait_until_rejoined(cluster: &TestCluster, node: usize, used: &mut BTreeSet<u64>) {
     let name = &cluster.node(node).name;
-    let id = eventually("the node takes its predecessor's place", PATIENCE, async || {
+    let id = eventually("the node replaces its old incarnation", PATIENCE, async || {
         let members = cluster
             .client()
             .members()
@@ -199,9 +202,13 @@ async fn wait_until_rejoined(cluster: &TestCluster, node: usize, used: &mut BTre
     .await;
     assert!(used.iter().all(|used| *used < id), "{id} after {used:?}");
     used.insert(id);
-    eventually("it serves", PATIENCE, async || match cluster.status(node).await {
-        Some(status) if status.node_id == Some(id) && status.leader_id.is_some() && !status.sealed => Ok(()),
-        other => Err(format!("{other:?}")),
+    eventually("the node serves requests", PATIENCE, async || {
+        match cluster.status(node).await {
+            Some(status) if status.node_id == Some(id) && status.leader_id.is_some() && !status.sealed => {
+                Ok(())
+            }
+            other => Err(format!("{other:?}")),
+        }
     })
     .await;
 }

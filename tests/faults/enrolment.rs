@@ -63,10 +63,10 @@ async fn a_single_use_key_admits_one_device(cluster: &mut TestCluster, tailnet: 
         });
     }
     // Kill the leader after the first response, while the other requests are in flight.
-    let mut answered = vec![joiners.join_next().await.expect("a joiner").expect("it ends")];
+    let mut answered = vec![joiners.join_next().await.expect("a joiner").expect("it finishes")];
     cluster.kill(leader).await;
     while let Some(joiner) = joiners.join_next().await {
-        answered.push(joiner.expect("it ends"));
+        answered.push(joiner.expect("it finishes"));
     }
     let (let_in, others): (Vec<_>, Vec<_>) =
         answered.into_iter().partition(|(_, answer)| answer.status == 200);
@@ -74,7 +74,7 @@ async fn a_single_use_key_admits_one_device(cluster: &mut TestCluster, tailnet: 
         assert_eq!(answer.status, 409, "{}", answer.text());
     }
     let [(machine, joined)] = &let_in[..] else {
-        panic!("{} were let in", let_in.len());
+        panic!("{} were admitted", let_in.len());
     };
     cluster.restart(leader).await;
     for node in 0..cluster.len() {
@@ -98,14 +98,14 @@ async fn a_lost_join_response_can_be_fetched_again(cluster: &mut TestCluster, ta
             tailnet.try_to_join(body).await
         })
     };
-    eventually("another node knows the machine", PATIENCE, async || {
+    eventually("another node knows the device", PATIENCE, async || {
         let devices = tailnet.at(other).devices().await;
         let is_there = devices.iter().any(|device| device["hostname"] == "unheard");
         is_there.then_some(()).ok_or_else(|| format!("{devices:?}"))
     })
     .await;
     cluster.kill(edge).await;
-    let heard = asking.await.expect("it ends");
+    let heard = asking.await.expect("it finishes");
     let joined = until_answered(&tailnet.at(other), secret(&key), &machine)
         .await
         .expect(200);
@@ -155,7 +155,7 @@ async fn a_partitioned_node_rejects_deleted_devices(cluster: &TestCluster, tailn
                 );
             }
         }
-        eprintln!("polls that the node that is cut off answered a deleted machine: {polls}");
+        eprintln!("polls of a deleted device that the partitioned node answered: {polls}");
         assert!(asked.get(NAME, None).await.is_err());
         for node in [there, 3 - cut - there] {
             assert!(device_at(cluster, &identity, node).get(NAME, None).await.is_err());
@@ -164,7 +164,7 @@ async fn a_partitioned_node_rejects_deleted_devices(cluster: &TestCluster, tailn
     tokio::join!(deleting, served);
     cluster.network().heal();
     eventually(
-        "the node is back, and refuses the machine",
+        "the node has rejoined and rejects the device",
         PATIENCE,
         async || {
             let shown = tailnet.at(cut).get(&path_of(&kept)).await;
@@ -276,7 +276,7 @@ async fn force_snapshot_catch_up(cluster: &mut TestCluster, node: usize) {
             put.map_err(|error| error.to_string())?;
         }
         for other in &others {
-            let status = cluster.status(*other).await.ok_or("it does not answer")?;
+            let status = cluster.status(*other).await.ok_or("the node does not respond")?;
             if status.purged_index <= last {
                 return Err(format!("{:?}, {last:?}", status.purged_index));
             }

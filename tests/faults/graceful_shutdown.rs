@@ -27,7 +27,7 @@ async fn a_rolling_restart_fails_no_write() {
         let log = std::fs::read_to_string(&cluster.node(node).log).expect("its log");
         assert!(
             !log.contains("leadership was not handed over"),
-            "node {node} kept leadership"
+            "node {node} is still the leader"
         );
         load.wait_for_more(100).await;
         stopped.push((before, Instant::now()));

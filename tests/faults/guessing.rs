@@ -110,7 +110,7 @@ impl Guesser {
                 false => http.post(&url),
             };
             let request = (self.guess)(request, &format!("k{number:010}-{number:040}"));
-            let answer = request.send().await.expect("an answer");
+            let answer = request.send().await.expect("a response");
             match answer.status() {
                 StatusCode::UNAUTHORIZED => refused += 1,
                 StatusCode::TOO_MANY_REQUESTS => {

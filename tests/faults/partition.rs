@@ -30,7 +30,7 @@ async fn partition_the_leader(nodes: usize, followers: usize) {
     let leader = cluster.leader().await;
     let minority: Vec<usize> = (0..=followers).map(|step| (leader + step) % nodes).collect();
     let majority: Vec<usize> = (0..nodes).filter(|node| !minority.contains(node)).collect();
-    let term = cluster.status(leader).await.expect("it answers").term;
+    let term = cluster.status(leader).await.expect("the node responds").term;
     for node in &minority {
         // Refresh the node's confirmation from the leader, so that it can answer polls for a while.
         assert!(unchanged(&cluster.client_of(*node)).await);
@@ -52,26 +52,33 @@ async fn partition_the_leader(nodes: usize, followers: usize) {
         (next, next_term)
     };
     let (answered, (next, next_term)) = tokio::join!(watched, outside);
-    eprintln!("polls answered by nodes that were cut off: {answered:?}");
+    eprintln!("polls answered by partitioned nodes: {answered:?}");
 
     // The new leader stays when the partition heals.
     cluster.network().heal();
     let returned = Instant::now();
-    eventually("those cut off follow the new leader", PATIENCE, async || {
-        let new = cluster.status(next).await.and_then(|status| status.node_id);
-        for node in &minority {
-            let status = cluster.status(*node).await.ok_or("it does not answer")?;
-            if status.leader_id != new || new.is_none() {
-                return Err(format!("{status:?}"));
+    eventually(
+        "the partitioned nodes follow the new leader",
+        PATIENCE,
+        async || {
+            let new = cluster.status(next).await.and_then(|status| status.node_id);
+            for node in &minority {
+                let status = cluster.status(*node).await.ok_or("the node does not respond")?;
+                if status.leader_id != new || new.is_none() {
+                    return Err(format!("{status:?}"));
+                }
             }
-        }
-        Ok(())
-    })
+            Ok(())
+        },
+    )
     .await;
     while returned.elapsed() < OBSERVATION_TIME {
         for node in 0..nodes {
-            let status = cluster.status(node).await.expect("it answers");
-            assert_eq!(status.term, next_term, "an election was held after the return");
+            let status = cluster.status(node).await.expect("the node responds");
+            assert_eq!(
+                status.term, next_term,
+                "an election was held after the partition healed"
+            );
         }
     }
     for node in 0..nodes {
@@ -107,7 +114,7 @@ async fn probe_partitioned_node(client: Client, cut: Instant) -> usize {
     let (disclosure, write, answered) = tokio::join!(disclosure, write, polls);
     let health = client.health().await.expect("its health");
     assert_eq!(health.state, HealthState::NoQuorum);
-    assert!(disclosure.is_err(), "it disclosed a value");
+    assert!(disclosure.is_err(), "the partitioned node returned a value");
     assert!(write.is_err(), "it acknowledged a write: {write:?}");
     answered
 }
@@ -116,7 +123,7 @@ async fn probe_partitioned_node(client: Client, cut: Instant) -> usize {
 async fn unchanged(client: &Client) -> bool {
     match client.get_if_changed(NAME, 1).await {
         Ok(None) => true,
-        Ok(Some(_)) => panic!("a changed value was disclosed"),
+        Ok(Some(_)) => panic!("a changed value was returned"),
         Err(_) => false,
     }
 }
@@ -124,12 +131,12 @@ async fn unchanged(client: &Client) -> bool {
 async fn leader_among(cluster: &TestCluster, nodes: &[usize]) -> (usize, u64) {
     eventually("the majority has a leader", PATIENCE, async || {
         for node in nodes {
-            let status = cluster.status(*node).await.ok_or("it does not answer")?;
+            let status = cluster.status(*node).await.ok_or("the node does not respond")?;
             if status.leader_id.is_some() && status.leader_id == status.node_id {
                 return Ok((*node, status.term));
             }
         }
-        Err("nobody leads".to_owned())
+        Err("there is no leader".to_owned())
     })
     .await
 }

@@ -26,7 +26,7 @@ async fn nothing_acknowledged_is_lost_when_the_power_is_cut() {
         let lost = cluster.cut_power(&[node]).await;
         assert!(
             !lost.is_empty(),
-            "RocksDB does not sync its diary, so that something must be lost"
+            "RocksDB does not sync its info log, so something must be lost"
         );
         load.wait_for_more(200).await;
         cluster.restart(node).await;
@@ -37,7 +37,7 @@ async fn nothing_acknowledged_is_lost_when_the_power_is_cut() {
 
     // All nodes together.
     let lost = cluster.cut_power(&[0, 1, 2]).await;
-    eprintln!("lost with everybody's power: {} files", lost.len());
+    eprintln!("lost in the power cut of all nodes: {} files", lost.len());
     (0..cluster.len()).for_each(|node| cluster.spawn(node));
     cluster.wait_until_serving().await;
     load.wait_for_more(100).await;
@@ -65,7 +65,7 @@ async fn without_syncing_a_power_cut_loses_what_was_acknowledged() {
     let losses = lost_writes_after_restart(&mut cluster, &ledger).await;
     assert!(
         !losses.is_empty(),
-        "all puts survived: the power cut cuts nothing"
+        "all puts survived, so the simulated power cut discards nothing"
     );
     eprintln!(
         "without syncing: {} of {} puts lost",
@@ -77,10 +77,10 @@ async fn without_syncing_a_power_cut_loses_what_was_acknowledged() {
 /// The fault layer undoes every creation, rename and removal since the directory's last sync.
 #[test]
 fn the_fault_layer_reverts_unsynced_directory_entries() {
-    let folder = tempfile::tempdir().expect("a temporary folder");
+    let folder = tempfile::tempdir().expect("a temporary directory");
     let layer = FaultLayer::new(folder.path());
     let data = folder.path().join("data");
-    std::fs::create_dir(&data).expect("a folder");
+    std::fs::create_dir(&data).expect("a directory");
     let script = "
         mkdir kept; echo 12 > kept/file; echo 12 > replaced; echo 12 > moved; echo 12 > removed
         sync kept/file replaced moved removed kept .
@@ -118,10 +118,10 @@ fn the_fault_layer_reverts_unsynced_directory_entries() {
 /// The fault layer restores the bytes that were overwritten since the file's last sync.
 #[test]
 fn the_fault_layer_reverts_unsynced_overwrites() {
-    let folder = tempfile::tempdir().expect("a temporary folder");
+    let folder = tempfile::tempdir().expect("a temporary directory");
     let layer = FaultLayer::new(folder.path());
     let data = folder.path().join("data");
-    std::fs::create_dir(&data).expect("a folder");
+    std::fs::create_dir(&data).expect("a directory");
     let script = "
 import os
 file = os.open('file', os.O_RDWR | os.O_CREAT)
@@ -174,7 +174,7 @@ async fn without_syncing_directories_a_power_cut_loses_what_was_acknowledged() {
 async fn lost_writes_after_restart(cluster: &mut TestCluster, ledger: &Ledger) -> Vec<String> {
     let client = cluster.client().with_timeout(Duration::from_secs(5));
     let put = eventually(
-        "the cluster serves, or a node refuses to",
+        "the cluster is ready, or a node refuses to start",
         Duration::from_secs(30),
         async || {
             if (0..cluster.len()).any(|node| !cluster.runs(node)) {

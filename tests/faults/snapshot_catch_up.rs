@@ -22,7 +22,11 @@ async fn a_follower_lists_new_secrets_after_installing_a_snapshot() {
 
     cluster.network().cut_off(&[behind]);
     client.put("first", b"missed").await.expect("put");
-    let missed = cluster.status(leader).await.expect("it answers").applied_index;
+    let missed = cluster
+        .status(leader)
+        .await
+        .expect("the node responds")
+        .applied_index;
     let mut expected = vec!["before".to_owned(), "first".to_owned()];
     // More than the log keeps for a follower that may come back, plus the 16 MiB that the leader sends without an
     // acknowledgement. Socket buffers can hold all of that, and deliver it once the partition heals.
@@ -36,7 +40,7 @@ async fn a_follower_lists_new_secrets_after_installing_a_snapshot() {
     }
     eventually("the others' logs begin later", PATIENCE, async || {
         for node in (0..3).filter(|&node| node != behind) {
-            let status = cluster.status(node).await.ok_or("it does not answer")?;
+            let status = cluster.status(node).await.ok_or("the node does not respond")?;
             if status.purged_index < missed {
                 return Err(format!("{status:?}"));
             }
@@ -58,7 +62,7 @@ async fn a_follower_lists_new_secrets_after_installing_a_snapshot() {
 
 /// Waits until listing succeeds, and returns the names.
 async fn listed(client: &Client) -> Vec<String> {
-    let infos = eventually("it lists", PATIENCE, async || {
+    let infos = eventually("the node lists secrets", PATIENCE, async || {
         client.list().await.map_err(|error| error.to_string())
     })
     .await;

@@ -37,7 +37,7 @@ async fn an_export_is_verified_and_tampering_is_reported() {
     assert_eq!(
         all.records()[0]["leaf"],
         0,
-        "a new cluster's first record is in it"
+        "the new cluster's first entry is included"
     );
     assert_eq!(auditor.verify(&all, &[]), Vec::<String>::new());
 
@@ -275,7 +275,7 @@ async fn a_node_does_not_sign_a_conflicting_history() {
     // Roll the data back to an old copy, and append different entries.
     auditor.cluster.stop(0).await;
     let key = fs::read(data_dir.join("audit.key")).expect("the node's key");
-    fs::remove_dir_all(&data_dir).expect("the disk is taken out");
+    fs::remove_dir_all(&data_dir).expect("the disk is removed");
     copy_directory(&yesterday, &data_dir);
     fs::write(data_dir.join("audit.key"), key).expect("the node's key");
     auditor.cluster.restart(0).await;
@@ -377,7 +377,7 @@ async fn an_archive_has_each_entry_once_despite_kills_and_pruning() {
         .start()
         .await;
     let metrics = format!("http://127.0.0.1:{}/metrics", cluster.node(0).ports.metrics);
-    eventually("the new cluster keeps its audit so", PATIENCE, async || {
+    eventually("the new cluster has this audit retention", PATIENCE, async || {
         let scraped = cluster
             .http(None)
             .get(&metrics)
@@ -415,7 +415,7 @@ async fn an_archive_has_each_entry_once_despite_kills_and_pruning() {
         let leader = auditor.cluster.leader().await;
         auditor.cluster.kill(leader).await;
         let before = files(&folder, "bundle").len();
-        eventually("it goes on without that node", PATIENCE, async || {
+        eventually("archiving continues without that node", PATIENCE, async || {
             let bundles = files(&folder, "bundle").len();
             if bundles > before {
                 Ok(())
@@ -425,7 +425,7 @@ async fn an_archive_has_each_entry_once_despite_kills_and_pruning() {
         })
         .await;
         auditor.cluster.restart(leader).await;
-        eventually("it is in the midst of writing", PATIENCE, async || {
+        eventually("the archiver is writing", PATIENCE, async || {
             let unfinished = files(&folder, "unfinished").len();
             if unfinished > abandoned {
                 Ok(())
@@ -440,13 +440,13 @@ async fn an_archive_has_each_entry_once_despite_kills_and_pruning() {
     let both = [(); 2].map(|()| auditor.cluster.command().args(archive).spawn().expect("it runs"));
     for mut one in both {
         assert!(
-            one.wait().expect("it ends").success(),
+            one.wait().expect("it finishes").success(),
             "neither hinders the other"
         );
     }
     is_over.store(true, Ordering::Relaxed);
     for writer in writers {
-        writer.await.expect("a writer ends");
+        writer.await.expect("a writer finishes");
     }
     auditor.cluster.succeed(&archive);
     let records = auditor.verify_archive(&folder);
@@ -461,8 +461,12 @@ async fn an_archive_has_each_entry_once_despite_kills_and_pruning() {
         limited,
         "65536 bytes, then prune-archived; no record longer than 30 days\n"
     );
-    eventually("the audit is small", PATIENCE, async || {
-        let status = auditor.cluster.status(0).await.ok_or("it does not answer")?;
+    eventually("the audit log is small", PATIENCE, async || {
+        let status = auditor
+            .cluster
+            .status(0)
+            .await
+            .ok_or("the node does not respond")?;
         if status.audit_bytes < 65_536 {
             Ok(())
         } else {
@@ -534,7 +538,7 @@ async fn the_content_of_an_archive_directory_is_not_trusted() {
         );
     }
     fs::remove_file(&forged.path).expect("it is removed");
-    let status = auditor.cluster.status(0).await.expect("it answers");
+    let status = auditor.cluster.status(0).await.expect("the node responds");
     assert_eq!(status.audit_archived_records, records);
 
     let mut less = last;
@@ -617,10 +621,10 @@ async fn pruned_entries_are_distinguished_from_omitted_ones() {
 /// takes over.
 #[tokio::test]
 async fn nodes_archive_automatically_and_fail_over() {
-    let shared = tempfile::tempdir().expect("a folder");
+    let shared = tempfile::tempdir().expect("a directory");
     let (folder, unmounted) = (shared.path().join("archive"), shared.path().join("unmounted"));
     for folder in [&folder, &unmounted] {
-        fs::create_dir(folder).expect("a folder");
+        fs::create_dir(folder).expect("a directory");
     }
     let mut cluster = TestCluster::builder()
         .setting("audit.archive", folder.to_str().expect("a path in UTF-8"))
@@ -640,7 +644,7 @@ async fn nodes_archive_automatically_and_fail_over() {
             if found == puts {
                 Ok(())
             } else {
-                Err(format!("{found} puts in {} records", records.len()))
+                Err(format!("{found} puts in {} entries", records.len()))
             }
         })
         .await;
@@ -663,7 +667,7 @@ async fn nodes_archive_automatically_and_fail_over() {
     cluster.set_environment(without_disk, "CONCLAVE_AUDIT__ARCHIVE", &unmounted);
     cluster.stop(without_disk).await;
     cluster.restart(without_disk).await;
-    let status = cluster.status(without_disk).await.expect("it answers");
+    let status = cluster.status(without_disk).await.expect("the node responds");
     cluster.succeed(&["cluster", "transfer", &status.node_name]);
     cluster.wait_until_leads(without_disk).await;
     cluster.client().put("prod/db", &[3]).await.expect("a put");
@@ -830,7 +834,7 @@ impl Bundle {
 /// The sorted files with this extension in a directory, which may not exist yet.
 fn files(folder: &Path, ending: &str) -> Vec<PathBuf> {
     let entries = fs::read_dir(folder).into_iter().flatten();
-    let paths = entries.map(|entry| entry.expect("the folder can be read").path());
+    let paths = entries.map(|entry| entry.expect("the directory can be read").path());
     let mut paths: Vec<PathBuf> = paths
         .filter(|path| path.extension().is_some_and(|found| found == ending))
         .collect();

@@ -38,13 +38,17 @@ async fn a_backup_taken_under_load_is_verified_and_restored() {
     let taken = json(run(&cluster, &["--json", "backup", &backup]).await);
     load.wait_for_more(10).await;
     let mut ledger = load.stop().await;
-    assert_eq!(ledger.failed, Vec::<String>::new(), "writes went on");
+    assert_eq!(ledger.failed, Vec::<String>::new(), "writes continued");
     // A stream consumer receives entries that the restore will discard.
     fs::write(&place, "1\n").expect("a file");
     let told = text(done(
         run(&cluster, &follow("0s").each_ref().map(String::as_str)).await,
     ));
-    let lost = told.lines().last().expect("many records were told").to_owned();
+    let lost = told
+        .lines()
+        .last()
+        .expect("the stream sent many entries")
+        .to_owned();
     ledger.acknowledged.retain(|put| put.at < began);
 
     // Verification needs only the file.
@@ -191,14 +195,14 @@ async fn a_cluster_is_recovered_from_its_last_node_and_rejects_old_members() {
     refused(run(&cluster, &recover).await, 2, "add --yes");
     let recovered = json(run(&cluster, &[&recover[..], &["--yes"]].concat()).await);
     let set_aside = recovered["set_aside"].as_str().expect("its old data");
-    assert!(fs::exists(format!("{set_aside}/log")).expect("a folder"));
+    assert!(fs::exists(format!("{set_aside}/log")).expect("a directory"));
     cluster.restart(2).await;
     ledger.assert_kept(&cluster.client_of(2)).await;
     wait_for_record(&cluster, "recovery of cluster").await;
 
     // Start a node of the old cluster with its data.
     cluster.spawn(1);
-    eventually("the old cluster's node is refused", PATIENCE, async || {
+    eventually("the old cluster's node is rejected", PATIENCE, async || {
         let log = fs::read_to_string(&cluster.node(2).log).map_err(|error| error.to_string())?;
         let refused = log.contains("a disk of another cluster");
         refused.then_some(()).ok_or_else(|| "not yet".to_owned())
@@ -211,7 +215,7 @@ async fn a_cluster_is_recovered_from_its_last_node_and_rejects_old_members() {
     fs::remove_dir_all(&cluster.node(1).data_dir).expect("the disk is wiped");
     cluster.spawn(1);
     done(run(&cluster, &["cluster", "add", "node-2"]).await);
-    eventually("all nodes are equal", PATIENCE, async || {
+    eventually("all replicas are equal", PATIENCE, async || {
         let verified = run(&cluster, &["cluster", "verify"]).await;
         let is_equal = verified.status.success();
         is_equal.then_some(()).ok_or_else(|| format!("{verified:?}"))
@@ -227,7 +231,7 @@ async fn unseal_keys_work_after_recovery_and_restore() {
     let shares = cluster.open_with_shares().await;
     let put = async |cluster: &TestCluster, value: &str| {
         let put = cluster.client().put("app", value.as_bytes()).await;
-        put.expect("it is open");
+        put.expect("the node is unsealed");
     };
     put(&cluster, "in the backup").await;
     let path = |path: &std::path::Path| path.to_str().expect("a path in UTF-8").to_owned();
@@ -241,7 +245,7 @@ async fn unseal_keys_work_after_recovery_and_restore() {
     cluster.spawn(0);
     assert_eq!(cluster.open_with_shares().await, shares);
     wait_for_record(&cluster, "recovery of cluster").await;
-    let versions = cluster.client().info("app").await.expect("it is there").versions;
+    let versions = cluster.client().info("app").await.expect("it exists").versions;
     assert_eq!(versions.len(), 2);
 
     cluster.kill(0).await;
@@ -249,18 +253,13 @@ async fn unseal_keys_work_after_recovery_and_restore() {
     done(run(&cluster, &["restore", &backup, "--config", &config]).await);
     cluster.spawn(0);
     assert_eq!(cluster.open_with_shares().await, shares);
-    let value = cluster
-        .client()
-        .get("app", None)
-        .await
-        .expect("it is there")
-        .value;
+    let value = cluster.client().get("app", None).await.expect("it exists").value;
     assert_eq!(*value, b"in the backup");
 }
 
 /// Waits for the audit entry of a restore or recovery, which is written once the node is unsealed.
 async fn wait_for_record(cluster: &TestCluster, detail: &str) {
-    eventually("the founding is recorded", PATIENCE, async || {
+    eventually("the restore or recovery is audited", PATIENCE, async || {
         let listed = text(done(
             run(cluster, &["audit", "list", "--action", "operate", "--limit", "0"]).await,
         ));
@@ -276,7 +275,7 @@ async fn run(cluster: &TestCluster, arguments: &[&str]) -> Output {
     command.args(arguments).stdin(Stdio::null());
     tokio::time::timeout(2 * PATIENCE, command.output())
         .await
-        .expect("the command ends")
+        .expect("the command exits")
         .expect("the command starts")
 }
 

@@ -95,7 +95,7 @@ async fn assert_harmless(scenario: impl AsyncFnOnce(&TestCluster, &Setec)) {
 
     // Nothing was audited, and the node is unchanged.
     let ours = recorded(&cluster).await - entries;
-    assert_eq!(ours, 0, "malformed requests are not recorded");
+    assert_eq!(ours, 0, "malformed requests are not audited");
     unharmed(&mut cluster, &setec).await;
 }
 
@@ -358,7 +358,7 @@ async fn slow_and_half_sent_requests(cluster: &TestCluster) {
         answer = read_answer(&mut from) => answer,
         () = dripping => unreachable!("it never ends"),
     };
-    assert_eq!(answer.expect("an answer").0, 408);
+    assert_eq!(answer.expect("a response").0, 408);
 
     // The node closes connections whose headers stall or trickle, and idle ones.
     for start in [
@@ -435,7 +435,7 @@ async fn invalid_tls(cluster: &TestCluster) {
         .write_all(b"POST /api/get HTTP/1.1\r\nHost: localhost\r\nContent-Length: 2\r\n\r\n{}")
         .await
         .expect("sent");
-    let (status, _, text) = read_answer(&mut plain).await.expect("an answer");
+    let (status, _, text) = read_answer(&mut plain).await.expect("a response");
     assert_eq!((status, text.contains("use https")), (400, true), "{text}");
     // The node closes the connection after silence, a partial handshake or garbage.
     for start in [&b""[..], b"\x16\x03\x01\x02\x00\x01\x00", &[0x7f; 300]] {
@@ -458,7 +458,7 @@ async fn certificates(cluster: &TestCluster) {
             until: now + 2 * hour,
         },
     );
-    let folder = tempfile::tempdir().expect("a temporary folder");
+    let folder = tempfile::tempdir().expect("a temporary directory");
     let write = |issued: Issued| write_identity(folder.path(), &issued);
     let (certificate, key) = cluster.layout().client_authority();
     let clients = Authority::load(AuthorityKind::Clients, &certificate, &key).expect("the client CA");
@@ -469,7 +469,7 @@ async fn certificates(cluster: &TestCluster) {
         .node(0)
         .config
         .parent()
-        .expect("the node's folder")
+        .expect("the node's directory")
         .to_owned();
     let node = Identity {
         certificate: own.join("node.pem"),
@@ -547,11 +547,11 @@ async fn certificates(cluster: &TestCluster) {
         .json("get", json!({"Name": "example"}))
         .await;
     assert_eq!(answer.status, 200);
-    assert!(logged() > 0, "the log says so as well");
+    assert!(logged() > 0, "the log has the message too");
     let minutes = usize::try_from(began.elapsed().as_secs() / 60).expect("few");
     assert!(
         logged() <= logged_before + 1 + minutes,
-        "strangers do not fill the log"
+        "unauthenticated connections do not flood the log"
     );
 }
 
@@ -573,14 +573,14 @@ async fn invalid_cluster_traffic(cluster: &TestCluster) {
             assert_closes(stream).await;
         }
     }
-    eventually("the log says so", PATIENCE, async || {
+    eventually("the log has the message", PATIENCE, async || {
         (logged() > 0).then_some(()).ok_or("not yet".to_owned())
     })
     .await;
     let minutes = usize::try_from(began.elapsed().as_secs() / 60).expect("few");
     assert!(
         logged() <= logged_before + 1 + minutes,
-        "strangers do not fill the log"
+        "unauthenticated connections do not flood the log"
     );
 }
 
@@ -618,7 +618,7 @@ async fn hosts_and_origins(cluster: &TestCluster) {
                 );
                 let mut stream = connect(cluster, identity).await.expect("TLS");
                 stream.write_all(request.as_bytes()).await.expect("sent");
-                let (found, _, text) = read_answer(&mut stream).await.expect("an answer");
+                let (found, _, text) = read_answer(&mut stream).await.expect("a response");
                 let is_told = status == 421 && ["GET /conclave/v1/health", "GET /"].contains(&start);
                 let (status, named) = if is_told { (200, "leader") } else { (status, named) };
                 assert_eq!(found, status, "{start} with {headers:?}: {text}");
@@ -631,7 +631,7 @@ async fn hosts_and_origins(cluster: &TestCluster) {
             .expect("a connection");
         let request = format!("GET /metrics HTTP/1.1\r\n{headers}\r\n");
         metrics.write_all(request.as_bytes()).await.expect("sent");
-        let (found, _, text) = read_answer(&mut metrics).await.expect("an answer");
+        let (found, _, text) = read_answer(&mut metrics).await.expect("a response");
         assert_eq!(found, status, "metrics with {headers:?}: {text}");
     }
     // Same-origin requests and the node's own host names are accepted.
@@ -707,7 +707,7 @@ async fn a_flood_of_denied_requests_does_not_affect_other_callers() {
             while !stop.load(Ordering::Relaxed) {
                 let request = caller.request("get").body(r#"{"Name":"app/key"}"#);
                 // Every rejected request gets a response, and the connection stays open.
-                let response = request.send().await.expect("an answer");
+                let response = request.send().await.expect("a response");
                 let status = response.status().as_u16();
                 let text = response.text().await;
                 match status {
@@ -743,13 +743,13 @@ async fn a_flood_of_denied_requests_does_not_affect_other_callers() {
     }
     stop.store(true, Ordering::Relaxed);
     for task in hammering {
-        task.await.expect("the hammering went on");
+        task.await.expect("the flood continued");
     }
     let hammered_s = began.elapsed().as_secs();
     let [denied, limited, unknown] = [denied, limited, unknown].map(|count| count.load(Ordering::Relaxed));
 
     // Once the last aggregation window ends, a few entries account for all denials.
-    let records = eventually("all refusals are in the audit log", PATIENCE, async || {
+    let records = eventually("all denials are in the audit log", PATIENCE, async || {
         let request = AuditListRequest {
             principal: Some("uri:intruder".into()),
             limit: Some(1000),
@@ -854,7 +854,7 @@ async fn exchange(cluster: &TestCluster, request: &[u8]) -> (u16, String, String
         std::future::pending::<()>().await;
     };
     tokio::select! {
-        answer = read_answer(&mut from) => answer.expect("an answer"),
+        answer = read_answer(&mut from) => answer.expect("a response"),
         () = sending => unreachable!("it never ends"),
     }
 }
@@ -896,7 +896,7 @@ async fn read_answer(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<(u16, 
             }
         }
     };
-    timeout(PATIENCE, reading).await.expect("an answer in time")
+    timeout(PATIENCE, reading).await.expect("a response in time")
 }
 
 /// Waits until the node closes a connection.
@@ -944,7 +944,7 @@ async fn metric(cluster: &TestCluster, node: usize, name: &str) -> f64 {
 }
 
 fn write_identity(folder: &Path, issued: &Issued) -> Identity {
-    let number = std::fs::read_dir(folder).expect("the folder").count();
+    let number = std::fs::read_dir(folder).expect("the directory").count();
     let identity = Identity {
         certificate: folder.join(format!("{number}.pem")),
         key: folder.join(format!("{number}.key")),

@@ -24,14 +24,14 @@ async fn the_chart_renders_valid_manifests_and_node_configuration() {
     let Some(module) = GoModule::find("helm-chart", "rendering the Helm chart") else {
         return;
     };
-    let folder = tempfile::tempdir().expect("a folder");
+    let folder = tempfile::tempdir().expect("a directory");
     let mut environment = Command::new("true");
     environment.env("CONFIGURATIONS", folder.path());
     let tried = module.go(&environment, &["test", "-count=1", "./..."]).await;
     succeeded("the chart", &tried);
 
     // Create the keys as docs/install.md describes.
-    let program = Path::new(*PROGRAM).parent().expect("a folder");
+    let program = Path::new(*PROGRAM).parent().expect("a directory");
     let path = env::join_paths(
         [program.to_owned()]
             .into_iter()
@@ -79,8 +79,8 @@ async fn the_chart_renders_valid_manifests_and_node_configuration() {
 }
 
 fn copy(from: &Path, to: &Path) {
-    fs::create_dir(to).expect("a folder");
-    for file in fs::read_dir(from).expect("it is there") {
+    fs::create_dir(to).expect("a directory");
+    for file in fs::read_dir(from).expect("it exists") {
         let file = file.expect("a file");
         fs::copy(file.path(), to.join(file.file_name())).expect("it is copied");
     }
@@ -98,12 +98,12 @@ async fn the_pod_of_the_leader_has_its_label() {
                 (question.method.as_str(), question.path.as_str()),
                 ("PATCH", "/api/v1/namespaces/secrets/pods/n/status")
             );
-            told.send(question.body).expect("the test goes on");
+            told.send(question.body).expect("the test is still running");
             Reply::of("{}")
         }
     });
     let kubernetes = kubernetes.await;
-    let account = tempfile::tempdir().expect("a folder");
+    let account = tempfile::tempdir().expect("a directory");
     for (file, text) in [
         ("ca.crt", &*kubernetes.authority),
         ("token", "a-token\n"),
@@ -132,9 +132,9 @@ async fn the_pod_of_the_leader_has_its_label() {
         let wanted = format!(r#"{{"metadata":{{"labels":{{"conclave/role":"{role}"}}}}}}"#);
         assert_eq!(label, Some(wanted));
         // Kubernetes stops the sidecar with SIGTERM, and would wait 30 s if it ignored that.
-        let process = Pid::from_raw(labelling.id() as i32).expect("it has a number");
-        kill_process(process, Signal::TERM).expect("it is told");
+        let process = Pid::from_raw(labelling.id() as i32).expect("a process ID");
+        kill_process(process, Signal::TERM).expect("the signal is sent");
         let ended = tokio::task::spawn_blocking(move || labelling.wait()).await;
-        assert!(ended.expect("the task ends").expect("it ends").success());
+        assert!(ended.expect("the task finishes").expect("it finishes").success());
     }
 }

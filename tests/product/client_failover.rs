@@ -224,9 +224,8 @@ struct Node {
 
 impl MockCluster {
     fn new() -> Self {
-        let folder = tempfile::tempdir().expect("a temporary folder");
-        let authority =
-            Authority::generate(AuthorityKind::Nodes, "test", Validity::days(1)).expect("an authority");
+        let folder = tempfile::tempdir().expect("a temporary directory");
+        let authority = Authority::generate(AuthorityKind::Nodes, "test", Validity::days(1)).expect("a CA");
         authority
             .write(&folder.path().join("ca.pem"), &folder.path().join("ca.key"))
             .expect("written");
@@ -245,7 +244,7 @@ impl MockCluster {
             let authority = Authority::generate(AuthorityKind::Clients, "test", Validity::days(1));
             let name = ClientName::parse("cn:app").expect("a name");
             let issued = authority
-                .expect("an authority")
+                .expect("a CA")
                 .issue_client(&name, Validity::days(1))
                 .expect("a certificate");
             write_certificate(&certificate, &issued.certificate_pem).expect("a file");
@@ -286,7 +285,7 @@ impl MockCluster {
     /// Starts a node that trusts only an unrelated client CA.
     async fn node_that_refuses(&self) -> Node {
         let authority = Authority::generate(AuthorityKind::Clients, "test", Validity::days(1));
-        let authority = authority.expect("an authority");
+        let authority = authority.expect("a CA");
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a listener");
         self.serve(listener, self.acceptor(Some(&authority)), vec![VALUE])
     }

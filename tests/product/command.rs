@@ -139,7 +139,11 @@ async fn each_kind_of_failure_has_its_own_exit_code() {
     let error: Value = serde_json::from_slice(&wrong.stderr).expect("an error as JSON");
     assert_eq!(error["error"]["code"], "usage", "{error}");
 
-    assert_eq!(code(&run(&["delete", "shared/a"], b"")), 2, "nobody can be asked");
+    assert_eq!(
+        code(&run(&["delete", "shared/a"], b"")),
+        2,
+        "there is no terminal for a confirmation"
+    );
     let mut nowhere = cluster.command();
     nowhere
         .env("CONCLAVE_ADDRESSES", "https://127.0.0.1:9")
@@ -268,7 +272,7 @@ async fn operator_commands_cover_every_node() {
     let operated = String::from_utf8(operated).expect("text");
     assert!(
         operated.lines().any(|line| line.ends_with("cluster verify")),
-        "it says what was done:\n{operated}"
+        "the entry says what was done:\n{operated}"
     );
     let status = succeed(run(&["status", "--json"], b"")).stdout;
     assert_eq!(String::from_utf8(status).expect("text").lines().count(), 3);
@@ -332,8 +336,11 @@ async fn files_are_written_into_pipes_and_devices() {
             .expect("it runs"),
     );
     let appended = std::fs::read(folder.join("appended")).expect("a file");
-    let backup = appended.strip_prefix(b"begins\n").expect("what was there");
-    verified("backup", backup.strip_suffix(b"ends\n").expect("what came after"));
+    let backup = appended.strip_prefix(b"begins\n").expect("the earlier content");
+    verified(
+        "backup",
+        backup.strip_suffix(b"ends\n").expect("the later content"),
+    );
 }
 
 /// An empty value may be intended, or may come from a failed command in a pipeline.
@@ -440,7 +447,7 @@ async fn a_full_audit_log_blocks_reads_with_refuse_disclosures() {
     let said = String::from_utf8_lossy(&refused.body);
     assert!(said.contains("audit log is full"), "{said}");
     eventually("the status shows why", PATIENCE, async || {
-        let status = cluster.status(0).await.ok_or("it does not answer")?;
+        let status = cluster.status(0).await.ok_or("the node does not respond")?;
         let is_full = status.audit_bytes >= 65_536 && status.audit_full_in_ms == Some(0);
         if (65_536, true) == (status.audit_limit_bytes, is_full) {
             Ok(())
@@ -474,7 +481,7 @@ async fn logs_are_json_lines_by_default() {
             .await;
         let log = std::fs::read_to_string(&cluster.node(0).log).expect("a log");
         let listening = log.lines().find(|line| line.contains("listening"));
-        let line = listening.unwrap_or_else(|| panic!("it says that it listens:\n{log}"));
+        let line = listening.unwrap_or_else(|| panic!("the node logs that it listens:\n{log}"));
         match serde_json::from_str::<Value>(line) {
             Ok(value) => assert!(
                 expected && value["level"] == "INFO" && value["node"] == "node-1",
@@ -487,7 +494,7 @@ async fn logs_are_json_lines_by_default() {
 
 #[test]
 fn pki_commands_create_a_ca_and_certificates() {
-    let folder = tempfile::tempdir().expect("a temporary folder");
+    let folder = tempfile::tempdir().expect("a temporary directory");
     let here = |arguments: &[&str]| {
         let mut command = Command::new(*PROGRAM);
         command.current_dir(folder.path());
@@ -556,7 +563,7 @@ async fn health_needs_no_certificate_and_fails_for_an_unhealthy_node() {
     assert_eq!(states.matches(r#""state":"leader""#).count(), 1, "{states}");
 
     // A rejected certificate is reported as such, not as an unreachable node.
-    let folder = tempfile::tempdir().expect("a temporary folder");
+    let folder = tempfile::tempdir().expect("a temporary directory");
     let expired = expired_identity(&cluster, folder.path());
     let refused = |cluster: &TestCluster| run(cluster.command_as(Some(&expired)), &["health"], b"");
     let failed = refused(&cluster);
@@ -602,7 +609,7 @@ fn expired_identity(cluster: &TestCluster, folder: &Path) -> Identity {
 
 #[test]
 fn the_manual_has_a_page_for_each_command() {
-    let folder = tempfile::tempdir().expect("a temporary folder");
+    let folder = tempfile::tempdir().expect("a temporary directory");
     let mut command = Command::new(*PROGRAM);
     command.current_dir(folder.path());
     succeed(run(command, &["manual", "pages"], b""));
@@ -621,7 +628,7 @@ fn run(mut command: Command, arguments: &[&str], input: &[u8]) -> Output {
     let mut child = command.spawn().expect("the command starts");
     // A command that does not read its input closes it.
     let _ = child.stdin.take().expect("piped").write_all(input);
-    child.wait_with_output().expect("the command ends")
+    child.wait_with_output().expect("the command exits")
 }
 
 fn succeed(output: Output) -> Output {
@@ -635,7 +642,7 @@ fn succeed(output: Output) -> Output {
 }
 
 fn code(output: &Output) -> i32 {
-    output.status.code().expect("the command ended by itself")
+    output.status.code().expect("the command exited normally")
 }
 
 fn json_of(output: &Output) -> Value {

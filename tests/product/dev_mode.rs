@@ -18,7 +18,7 @@ use tokio::{
 
 #[tokio::test]
 async fn dev_starts_a_cluster_and_leaves_no_process_behind() {
-    let outer = tempfile::tempdir().expect("a temporary folder");
+    let outer = tempfile::tempdir().expect("a temporary directory");
     let folder = outer.path().join("dev");
     let mut dev = Dev::start(&folder, &["--nodes", "3"]);
     let line = dev.line().await;
@@ -27,7 +27,7 @@ async fn dev_starts_a_cluster_and_leaves_no_process_behind() {
     assert_eq!(Announcement::read(&folder).expect("dev.json"), announcement);
     assert_eq!(announcement.nodes.len(), 3);
     assert_eq!(
-        fs::metadata(&folder).expect("the folder").permissions().mode() & 0o777,
+        fs::metadata(&folder).expect("the directory").permissions().mode() & 0o777,
         0o700
     );
 
@@ -78,7 +78,10 @@ async fn dev_starts_a_cluster_and_leaves_no_process_behind() {
     let config = killed.config.to_string_lossy();
     assert!(message.contains(&*config), "{message}");
     // Run it from the cluster's directory, as a user would.
-    let config = killed.config.strip_prefix(&folder).expect("it lies there");
+    let config = killed
+        .config
+        .strip_prefix(&folder)
+        .expect("the file is in the directory");
     let mut restarted = Command::new(*PROGRAM)
         .args(["server", "--config"])
         .arg(config)
@@ -104,8 +107,8 @@ async fn dev_starts_a_cluster_and_leaves_no_process_behind() {
     dev.interrupt().await;
     let ended = tokio::time::timeout(PATIENCE, restarted.wait())
         .await
-        .expect("it ends")
-        .expect("it ends");
+        .expect("it finishes")
+        .expect("it finishes");
     assert!(ended.success(), "{ended}");
     for node in &announcement.nodes {
         assert!(
@@ -116,7 +119,7 @@ async fn dev_starts_a_cluster_and_leaves_no_process_behind() {
     }
     assert!(
         Announcement::read(&folder).is_err(),
-        "dev.json says that something runs"
+        "dev.json lists a running cluster"
     );
 
     // A restart resumes the same cluster, even on other ports. `--fresh` creates a new one.
@@ -166,7 +169,7 @@ const QUICK: Duration = Duration::from_secs(4);
 
 #[tokio::test]
 async fn ctrl_c_stops_quickly_without_warnings() {
-    let outer = tempfile::tempdir().expect("a temporary folder");
+    let outer = tempfile::tempdir().expect("a temporary directory");
     let folder = outer.path().join("dev");
     // Repeat, because the behaviour depends on which node stops first.
     for _ in 0..4 {
@@ -186,7 +189,7 @@ async fn ctrl_c_stops_quickly_without_warnings() {
 
 #[tokio::test]
 async fn a_shamir_cluster_is_unsealed_after_a_restart() {
-    let outer = tempfile::tempdir().expect("a temporary folder");
+    let outer = tempfile::tempdir().expect("a temporary directory");
     let folder = outer.path().join("dev");
     let mut shares = Vec::new();
     for arguments in [&["--nodes", "2", "--seal", "shamir"][..], &[]] {
@@ -200,7 +203,7 @@ async fn a_shamir_cluster_is_unsealed_after_a_restart() {
         assert_eq!((shares.len(), &announcement.unseal_keys), (5, &shares));
         for node in 0..2 {
             let kept = client.at(node).get("dev/name", None).await;
-            assert_eq!(kept.expect("an open node").value.as_slice(), b"value");
+            assert_eq!(kept.expect("an unsealed node").value.as_slice(), b"value");
         }
         dev.interrupt().await;
     }
@@ -208,7 +211,7 @@ async fn a_shamir_cluster_is_unsealed_after_a_restart() {
 
 #[test]
 fn an_unrelated_directory_is_never_modified() {
-    let strange = tempfile::tempdir().expect("a temporary folder");
+    let strange = tempfile::tempdir().expect("a temporary directory");
     fs::write(strange.path().join("thesis.txt"), "years of work").expect("a file");
     let output = BlockingCommand::new(*PROGRAM)
         .args(["dev", "--fresh", "--port-base", "0", "--data-dir"])
@@ -263,7 +266,7 @@ impl Dev {
                     said.push_str(&line);
                     said.push('\n');
                 }
-                panic!("it ended instead: {said}");
+                panic!("it exited instead: {said}");
             }
         }
     }
@@ -283,15 +286,15 @@ impl Dev {
             }
         })
         .await
-        .expect("the message comes")
+        .expect("the message is printed")
     }
 
     async fn interrupt(mut self) {
         kill_process(pid(self.child.id().expect("it runs")), Signal::INT).expect("it runs");
         let ended = tokio::time::timeout(PATIENCE, self.child.wait())
             .await
-            .expect("it ends")
-            .expect("it ends");
+            .expect("it finishes")
+            .expect("it finishes");
         assert!(ended.success(), "{ended}");
     }
 }

@@ -44,7 +44,7 @@ async fn secrets_survive_a_failover() {
     let killed = Instant::now();
     assert_eq!(client.put("app/after", b"third").await, Ok(1));
     eprintln!(
-        "the first write after the leader's end took {:?}",
+        "the first write after the leader was killed took {:?}",
         killed.elapsed()
     );
     assert_eq!(
@@ -91,7 +91,7 @@ async fn secrets_survive_a_failover() {
         .iter()
         .filter(|record| **record == ("get", "app/password", "done"))
         .count();
-    assert!(gets >= 4, "each disclosure has a record: {seen:?}");
+    assert!(gets >= 4, "each read has an audit entry: {seen:?}");
 }
 
 async fn value(client: &conclave_client::Client, name: &str, version: Option<u32>) -> (Vec<u8>, u32) {

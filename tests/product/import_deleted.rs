@@ -45,7 +45,7 @@ async fn deleted_versions_are_imported_as_deleted_and_can_be_undeleted() {
             .ok_or_else(|| "it is deleted".to_owned())
     })
     .await;
-    killed.kill().await.expect("it ran until now");
+    killed.kill().await.expect("the process is still running");
     there.now().is_silent = false;
     assert_eq!(there.now().open, Some(1));
 
@@ -57,7 +57,7 @@ async fn deleted_versions_are_imported_as_deleted_and_can_be_undeleted() {
         json!({"name": "a", "versions": [1, 2, 3], "outcome": "copied"})
     );
     assert_eq!(there.now().open, None);
-    assert_eq!(fs::read_dir(&notes).expect("a folder").count(), 0);
+    assert_eq!(fs::read_dir(&notes).expect("a directory").count(), 0);
     here.get("secret/data/a?version=2").await.expect(200);
     here.get("secret/data/a").await.expect(404);
     let metadata = here.get("secret/metadata/a").await.expect(200).json()["data"].clone();
@@ -123,7 +123,7 @@ async fn only_needed_versions_are_undeleted_and_leftovers_are_reported() {
     assert_eq!(unprinted.expect("it runs").code(), Some(1));
     assert_eq!(there.now().other, SecondSecret::None);
     assert_eq!(there.now().open, None);
-    assert_eq!(fs::read_dir(&notes).expect("a folder").count(), 0);
+    assert_eq!(fs::read_dir(&notes).expect("a directory").count(), 0);
 
     // With more versions than fit in one request, each is undeleted once, and none that was already copied.
     let import = async || {
@@ -218,7 +218,7 @@ impl MockVault {
 }
 
 fn lock(does: &Mutex<MockState>) -> MutexGuard<'_, MockState> {
-    does.lock().expect("nobody panicked with it")
+    does.lock().expect("the lock is not poisoned")
 }
 
 impl MockState {

@@ -52,7 +52,7 @@ async fn kv_version_1_reads_are_limited_by_the_memory_budget() {
             value => {
                 asked
                     .lock()
-                    .expect("nobody panicked with it")
+                    .expect("the lock is not poisoned")
                     .insert(value.to_owned());
                 None
             }
@@ -71,7 +71,7 @@ async fn kv_version_1_reads_are_limited_by_the_memory_budget() {
     let more = ["--at-once", "128", "--timeout-s", "3"];
     let ended = silent.import(&cluster, &more).output().await.expect("it runs");
     assert_eq!(ended.status.code(), Some(6), "{ended:?}");
-    let values = values.lock().expect("nobody panicked with it").len();
+    let values = values.lock().expect("the lock is not poisoned").len();
     assert!((1..=64).contains(&values), "{values}");
 }
 
@@ -79,7 +79,7 @@ async fn kv_version_1_reads_are_limited_by_the_memory_budget() {
 /// `CONCLAVE_IMPORT_SECRETS=1000000 make test TEST="--test product import_many::measure -- --ignored
 /// --nocapture"`
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "it measures, which takes a machine that does nothing else"]
+#[ignore = "a measurement, which needs an idle host"]
 async fn measure_throughput_and_memory() {
     let secrets = env::var("CONCLAVE_IMPORT_SECRETS").map_or(20_000, |said| said.parse().expect("a number"));
     let cluster = TestCluster::builder().start().await;
@@ -222,8 +222,8 @@ async fn watched(mut command: tokio::process::Command, told: &Path) -> (Output, 
         }
     };
     let output = Output {
-        status: ended.expect("it can be waited for"),
-        stdout: fs::read(told).expect("it is there"),
+        status: ended.expect("the process can be awaited"),
+        stdout: fs::read(told).expect("it exists"),
         stderr: Vec::new(),
     };
     (output, peak_kib)

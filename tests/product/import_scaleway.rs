@@ -175,7 +175,7 @@ async fn lists_that_change_between_pages_are_reported(new: &TestCluster) {
         let (path, query) = question.path.split_once('?').expect("a query");
         let page = query.split('&').find_map(|pair| pair.strip_prefix("page="));
         let page: usize = page.expect("a page").parse().expect("a number");
-        let mut lists = listed.lock().expect("nobody panicked with it");
+        let mut lists = listed.lock().expect("the lock is not poisoned");
         let mut none = List::default();
         let (field, list) = match path {
             path if path.ends_with("/secrets") => ("secrets", &mut lists[0]),
@@ -202,7 +202,7 @@ async fn lists_that_change_between_pages_are_reported(new: &TestCluster) {
     })
     .await;
     let import = async |changes: [Option<Change>; 2]| {
-        *lists.lock().expect("nobody panicked with it") = changes.map(|change| List {
+        *lists.lock().expect("the lock is not poisoned") = changes.map(|change| List {
             numbers: (1..=120).collect(),
             change,
         });
@@ -230,7 +230,7 @@ async fn lists_that_change_between_pages_are_reported(new: &TestCluster) {
 async fn source_failures_are_reported_and_the_import_resumes(new: &TestCluster) {
     let service = MockService::start(new);
     let import = async |answers: usize, then: Failure| {
-        *service.does.lock().expect("nobody panicked with it") = (answers, then);
+        *service.does.lock().expect("the lock is not poisoned") = (answers, then);
         let more = ["--project", "p", "--at-once", "1", "--timeout-s", "2", "--json"];
         run(new, &service.address, new, "key", &more).await
     };
@@ -296,7 +296,7 @@ impl MockService {
         let doing = does.clone();
         let serving = port.serve(cluster, move |request| {
             let now = {
-                let mut does = doing.lock().expect("nobody panicked with it");
+                let mut does = doing.lock().expect("the lock is not poisoned");
                 let is_over = does.0 == 0;
                 does.0 = does.0.saturating_sub(1);
                 is_over.then_some(does.1)

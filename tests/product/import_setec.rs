@@ -138,7 +138,7 @@ async fn a_partial_import_resumes_and_differing_secrets_are_kept() {
     ] {
         new.put(name, value).await.expect("a put");
     }
-    new.activate("activated", 2).await.expect("it is there");
+    new.activate("activated", 2).await.expect("it exists");
     new.put("newer", b"three").await.expect("a put");
     new.put("reused", b"one").await.expect("a put");
     new.delete("reused").await.expect("a deletion");
@@ -194,7 +194,7 @@ async fn the_active_version_changes_only_after_all_versions_are_copied() {
         old.put("app/live", value).await.expect("a put");
         old.put("app/new", value).await.expect("a put");
     }
-    old.activate("app/live", 3).await.expect("it is there");
+    old.activate("app/live", 3).await.expect("it exists");
 
     let adder = cluster.identity("uri:adder");
     for _ in 0..2 {
@@ -266,7 +266,7 @@ impl SetecServer {
             .expect("it starts");
         let output = process.stdout.take().expect("piped");
         let address = BufReader::new(output).lines().next_line().await;
-        let address = address.expect("text").expect("it says where it listens");
+        let address = address.expect("text").expect("it prints its address");
         Self {
             address: format!("https://{address}"),
             _process: process,

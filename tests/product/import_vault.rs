@@ -442,7 +442,7 @@ async fn server_failures_are_reported_and_the_import_resumes() {
 
 /// Imports from an unmodified Vault or OpenBao server.
 #[tokio::test]
-#[ignore = "it needs a server that others made: make clients, and make openbao"]
+#[ignore = "it needs a real Vault or OpenBao server: make clients, make openbao"]
 async fn a_real_server_is_imported() {
     let new = TestCluster::builder().nodes(1).start().await;
     let here = Vault::root(&new);
@@ -610,7 +610,7 @@ async fn a_real_server_is_imported() {
             "{whole:?}"
         );
     }
-    assert_eq!(fs::read_dir(&notes).expect("a folder").count(), 0);
+    assert_eq!(fs::read_dir(&notes).expect("a directory").count(), 0);
     let metadata = there.ask("GET", "secret/metadata/app/api", Value::Null).await;
     let deleted = metadata["data"]["versions"]["5"]["deletion_time"].as_str();
     let deleted: Timestamp = deleted.expect("a text").parse().expect("a time");
@@ -747,7 +747,7 @@ impl MockOpenBao {
 }
 
 fn lock(does: &Mutex<MockState>) -> MutexGuard<'_, MockState> {
-    does.lock().expect("nobody panicked with it")
+    does.lock().expect("the lock is not poisoned")
 }
 
 impl MockState {

@@ -35,7 +35,7 @@ struct Service {
 impl Device {
     fn new(cluster: &TestCluster, name: &'static str) -> Self {
         let folder = cluster.path().join("machines").join(name);
-        fs::create_dir_all(&folder).expect("a folder");
+        fs::create_dir_all(&folder).expect("a directory");
         let clock = None;
         Self { folder, name, clock }
     }
@@ -103,17 +103,17 @@ impl Device {
 impl Service {
     /// Waits until the service has logged this text, and checks that it still runs.
     async fn says(&mut self, part: &str) {
-        eventually("the service says so", PATIENCE, async || {
+        eventually("the service logs the message", PATIENCE, async || {
             let said = fs::read_to_string(&self.log).expect("its log");
             said.contains(part).then_some(()).ok_or(said)
         })
         .await;
-        assert!(self.process.try_wait().expect("its state").is_none(), "it ended");
+        assert!(self.process.try_wait().expect("its state").is_none(), "it exited");
     }
 
     /// Waits until the service exits. Checks its message, and that its exit code prevents a restart.
     async fn ends(&mut self, code: i32, part: &str) {
-        let ended = eventually("the service ends", PATIENCE, async || {
+        let ended = eventually("the service exits", PATIENCE, async || {
             let ended = self.process.try_wait().expect("its state");
             ended.ok_or_else(|| fs::read_to_string(&self.log).expect("its log"))
         })
@@ -181,7 +181,7 @@ async fn a_device_joins_with_one_command_and_works_until_it_is_deleted() {
     let got = build.run(&["get", "ci/token"]);
     assert!(got.status.success() && got.stdout == b"s3cret", "{got:?}");
     refused(&build.run(&["get", "else"]), 4, "denied");
-    for file in fs::read_dir(build.folder.join("state")).expect("the folder") {
+    for file in fs::read_dir(build.folder.join("state")).expect("the directory") {
         let (mode, file) = (0o777, file.expect("a file"));
         let mode = file.metadata().expect("its mode").permissions().mode() & mode;
         assert_eq!(mode, 0o600, "{:?}", file.path());
@@ -233,7 +233,7 @@ async fn invalid_join_requests_change_nothing(cluster: &TestCluster) {
         let asked = cluster
             .http(None)
             .post(format!("{}/conclave/v1/join", cluster.api(node)));
-        let answer = asked.body(body).send().await.expect("an answer");
+        let answer = asked.body(body).send().await.expect("a response");
         (answer.status().as_u16(), answer.text().await.expect("a text"))
     };
     let nested = |levels: usize| format!("{}{}", "[".repeat(levels), "]".repeat(levels)).into_bytes();
@@ -333,7 +333,7 @@ async fn a_device_waits_for_approval(cluster: &TestCluster, trust: &[&str]) {
     .await;
     refused(&machine.run(&["get", "ci/token"]), 2, "conclave join");
     cluster.succeed(&["devices", "approve", &device]);
-    let joined = joining.wait_with_output().expect("it ends");
+    let joined = joining.wait_with_output().expect("it finishes");
     assert_eq!(done(&joined)["device"], device.as_str());
     assert!(String::from_utf8_lossy(&joined.stderr).contains("waiting"));
     let got = machine.run(&["get", "ci/token"]);
@@ -363,7 +363,7 @@ async fn the_service_keeps_a_device_enrolled_for_weeks() {
     fs::write(&put, "s3cret").expect("written");
     cluster.succeed(&["put", "ci/token", "--file", text(&put)]);
     let folder = cluster.path().join("clock");
-    fs::create_dir(&folder).expect("a folder");
+    fs::create_dir(&folder).expect("a directory");
     let mut weeks = SimulatedTime {
         clock: FaultLayer::new(&folder),
         passed_ms: 0,
@@ -449,12 +449,12 @@ async fn it_renews_and_joins_again(cluster: &mut TestCluster, weeks: &mut Simula
     let joins_anew = async || {
         let (former, identity) = (known_as(), server.identity());
         let _service = server.serve(cluster, trust);
-        eventually("it has joined anew", PATIENCE, async || {
+        eventually("the device has rejoined", PATIENCE, async || {
             let is_new = server.identity() != identity;
             is_new.then_some(()).ok_or_else(|| former.clone())
         })
         .await;
-        assert_ne!(known_as(), former, "it is another machine now");
+        assert_ne!(known_as(), former, "it is a different device now");
         reads();
         assert_eq!(devices(cluster), ["server"]);
     };

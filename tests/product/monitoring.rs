@@ -64,19 +64,15 @@ async fn prometheus_scrapes_three_nodes_and_evaluates_every_query() {
     for metric in metrics_in(RULES) {
         assert!(known.contains(metric), "no node has the metric {metric}");
     }
-    eventually(
-        "all alerts are evaluated, and none is raised",
-        PATIENCE,
-        async || {
-            let answer = prometheus.get("rules", &[]).await;
-            let rules = list(&answer["data"]["groups"][0]["rules"]);
-            let is_quiet = |rule: &Value| rule["health"] == "ok" && rule["state"] != "firing";
-            match rules.iter().find(|rule| !is_quiet(rule)) {
-                None if rules.len() == alerts_in(RULES).len() => Ok(()),
-                other => Err(format!("{other:?}")),
-            }
-        },
-    )
+    eventually("all alerts are evaluated, and none fires", PATIENCE, async || {
+        let answer = prometheus.get("rules", &[]).await;
+        let rules = list(&answer["data"]["groups"][0]["rules"]);
+        let is_quiet = |rule: &Value| rule["health"] == "ok" && rule["state"] != "firing";
+        match rules.iter().find(|rule| !is_quiet(rule)) {
+            None if rules.len() == alerts_in(RULES).len() => Ok(()),
+            other => Err(format!("{other:?}")),
+        }
+    })
     .await;
 }
 
@@ -102,7 +98,7 @@ fn the_alert_rules_pass_their_tests() {
 fn every_alert_is_tested_and_explained() {
     let alerts = alerts_in(RULES);
     assert!(alerts.len() > 10, "{alerts:?}");
-    let read = |name: &str| fs::read_to_string(documents().join(name)).expect("the file is there");
+    let read = |name: &str| fs::read_to_string(documents().join(name)).expect("the file exists");
     let named = |text: &str, before: &str| -> BTreeSet<String> {
         let names = text.lines().filter_map(|line| line.trim().strip_prefix(before));
         names.map(str::to_owned).collect()
@@ -128,7 +124,7 @@ struct Prometheus {
 
 impl Prometheus {
     async fn scraping(cluster: &TestCluster) -> Self {
-        let folder = tempfile::tempdir().expect("a temporary folder");
+        let folder = tempfile::tempdir().expect("a temporary directory");
         let (configuration, log) = (folder.path().join("prometheus.yml"), folder.path().join("log"));
         let targets: Vec<String> = (0..cluster.len())
             .map(|node| format!("127.0.0.1:{}", cluster.node(node).ports.metrics))
@@ -148,7 +144,7 @@ impl Prometheus {
             ))
             .arg("--web.listen-address=127.0.0.1:0")
             .stdout(Stdio::null())
-            .stderr(File::create(&log).expect("the log is made"))
+            .stderr(File::create(&log).expect("the log is created"))
             .spawn()
             .expect("Prometheus starts");
         let mut prometheus = Self {
@@ -174,7 +170,7 @@ impl Prometheus {
     async fn get(&self, what: &str, parameters: &[(&str, &str)]) -> Value {
         let url = format!("http://{}/api/v1/{what}", self.address);
         let url = reqwest::Url::parse_with_params(&url, parameters).expect("a URL");
-        let answer = self.http.get(url).send().await.expect("Prometheus answers");
+        let answer = self.http.get(url).send().await.expect("Prometheus responds");
         answer.json().await.expect("JSON")
     }
 }
@@ -202,7 +198,7 @@ async fn check_metrics(cluster: &TestCluster, node: usize) {
     let mut input = promtool.stdin.take().expect("it has an input");
     input.write_all(metrics.as_bytes()).expect("it reads all of them");
     drop(input);
-    let checked = promtool.wait_with_output().expect("promtool ends");
+    let checked = promtool.wait_with_output().expect("promtool exits");
     let said = [checked.stdout, checked.stderr].concat();
     assert!(
         checked.status.success() && said.is_empty(),

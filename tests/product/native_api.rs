@@ -90,7 +90,7 @@ async fn health_distinguishes_leader_follower_sealed_and_no_quorum() {
     }
     health_becomes(&cluster, sealed, HealthState::NoQuorum, 504).await;
     // Status must work without a quorum, which is when operators need it most.
-    let status = cluster.status(sealed).await.expect("a status without a majority");
+    let status = cluster.status(sealed).await.expect("a status without a quorum");
     assert_eq!(status.leader_id, None, "{status:?}");
 }
 
@@ -256,7 +256,7 @@ async fn every_node_shows_a_new_audit_limit_and_the_same_state_digest() {
     eventually("all nodes show the digest of one index", PATIENCE, async || {
         let mut shown = BTreeSet::new();
         for node in 0..cluster.len() {
-            let status = cluster.status(node).await.ok_or("no answer")?;
+            let status = cluster.status(node).await.ok_or("no response")?;
             shown.insert((status.state_digest_index, status.state_digest));
         }
         match shown.first() {
@@ -294,7 +294,10 @@ async fn members(cluster: &TestCluster, leader: usize) {
         for member in &listed.members {
             assert!(member.voter, "{member:?}");
             let position = (0..cluster.len()).find(|node| cluster.node(*node).name == member.name);
-            let port = cluster.node(position.expect("a node of ours")).ports.cluster;
+            let port = cluster
+                .node(position.expect("a node of this cluster"))
+                .ports
+                .cluster;
             assert_eq!(member.address, format!("127.0.0.1:{port}"));
             // Only the leader knows the followers' progress.
             assert_eq!(member.matched_index.is_some(), node == leader, "{member:?}");
@@ -313,7 +316,7 @@ async fn members(cluster: &TestCluster, leader: usize) {
         .client()
         .transfer_leadership(&request)
         .await
-        .expect("handed over");
+        .expect("leadership is transferred");
     assert_eq!(Some(moved.id), to);
     cluster.wait_until_leads(target).await;
 }
@@ -715,7 +718,7 @@ async fn sighup_reloads_grants_and_an_invalid_file_keeps_the_old_ones() {
     // old digest.
     cluster.signal(0, Signal::HUP);
     let changed = eventually("node 0 has the new grants", PATIENCE, async || {
-        let status = cluster.status(0).await.ok_or("no answer")?;
+        let status = cluster.status(0).await.ok_or("no response")?;
         if status.grants_digest == digest {
             Err("the old digest".to_owned())
         } else {
@@ -751,8 +754,8 @@ async fn sighup_reloads_grants_and_an_invalid_file_keeps_the_old_ones() {
         file.write_all(format!("{new}{broken}").as_bytes())
             .expect("written");
         cluster.signal(0, Signal::HUP);
-        eventually("the error shows", PATIENCE, async || {
-            let status = cluster.status(0).await.ok_or("no answer")?;
+        eventually("the status shows the error", PATIENCE, async || {
+            let status = cluster.status(0).await.ok_or("no response")?;
             assert_eq!(status.grants_digest, changed.grants_digest);
             match status.grants_error {
                 Some(error) if error.contains(named) => Ok(()),
@@ -778,7 +781,7 @@ async fn sighup_reloads_grants_and_an_invalid_file_keeps_the_old_ones() {
     }
     for node in 0..cluster.len() {
         eventually("the node follows", PATIENCE, async || {
-            let status = cluster.status(node).await.ok_or("no answer")?;
+            let status = cluster.status(node).await.ok_or("no response")?;
             if status.grants_digest == changed.grants_digest && status.grants_error.is_none() {
                 Ok(())
             } else {
@@ -952,7 +955,7 @@ async fn the_metrics_port_serves_only_get_metrics() {
             .request(method, url)
             .send()
             .await
-            .expect("an answer")
+            .expect("a response")
             .status()
             .as_u16()
     };
@@ -1017,7 +1020,7 @@ fn value(text: &str, series: &str) -> Option<f64> {
 
 async fn health_becomes(cluster: &TestCluster, node: usize, state: HealthState, status: u16) {
     let nobody = Setec::new(cluster, None).at(node);
-    eventually("the health shows", PATIENCE, async || {
+    eventually("the node has the expected health", PATIENCE, async || {
         let request = nobody
             .bare(reqwest::Method::GET, "/conclave/v1/health")
             .timeout(Duration::from_secs(5));
@@ -1098,8 +1101,8 @@ async fn a_version_is_added_without_becoming_active() {
         let next = follower
             .next()
             .await
-            .expect("the stream goes on")
-            .expect("it has no end");
+            .expect("the stream continues")
+            .expect("the stream does not close");
         if let Some(told) = next.event {
             changes.push((told.event.kind, told.event.data["version"].clone()));
         }

@@ -343,7 +343,7 @@ async fn a_poll_is_304_only_for_the_active_version() {
     // Polls may be stale by up to the staleness bound, so after a change poll each node until it shows.
     let poll_until = async |version: u64, status: u16| {
         for _ in 0..3 * cluster.len() {
-            eventually("the change shows", PATIENCE, async || {
+            eventually("the change is visible", PATIENCE, async || {
                 let answer = poll(version).await;
                 assert!(
                     answer.status == status || answer.status == 304,
@@ -685,7 +685,7 @@ async fn http_1_and_2_are_supported() {
             .body(r#"{"Name":"example"}"#)
             .send()
             .await
-            .expect("an answer");
+            .expect("a response");
         assert_eq!((response.version(), response.status()), (version, StatusCode::OK));
         assert!(!response.headers()["x-request-id"].is_empty());
         let poll = json!({"Name": "example", "Version": 1, "UpdateIfChanged": true});
@@ -760,7 +760,7 @@ async fn requests_over_the_rate_limit_are_429() {
     let limited: Vec<&Answer> = answers.iter().filter(|answer| answer.status == 429).collect();
     assert!(
         !limited.is_empty(),
-        "600 requests at once are over 200 in a second"
+        "600 concurrent requests exceed 200 per second"
     );
     for answer in &limited {
         assert_refused(answer, 429, "too many requests");
@@ -776,8 +776,8 @@ async fn a_sealed_node_responds_500_with_the_reason() {
         .nodes(1)
         .environment("CONCLAVE_SEAL__KEY_FILE", "/nonexistent/seal.key")
         .launch();
-    eventually("the sealed node answers", PATIENCE, async || {
-        let status = cluster.status(0).await.ok_or("no answer")?;
+    eventually("the sealed node responds", PATIENCE, async || {
+        let status = cluster.status(0).await.ok_or("no response")?;
         if status.sealed {
             Ok(())
         } else {

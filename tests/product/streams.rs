@@ -96,13 +96,13 @@ async fn follow_while_nodes_fail(records: usize) {
     for seen in [restless.await, followed.await] {
         let seen: Vec<Value> = seen.expect("it reads to the end");
         for (leaf, event) in seen.iter().enumerate() {
-            assert_eq!(event["data"]["leaf"], leaf, "numbers follow each other");
+            assert_eq!(event["data"]["leaf"], leaf, "the numbers are consecutive");
         }
         let seen: Vec<&str> = seen
             .iter()
             .filter_map(|event| event["data"]["id"].as_str())
             .collect();
-        assert!(seen == recorded, "{} records, not {}", seen.len(), recorded.len());
+        assert!(seen == recorded, "{} entries, not {}", seen.len(), recorded.len());
     }
 }
 
@@ -149,7 +149,7 @@ async fn recorded_until_last(cluster: &TestCluster) -> Vec<String> {
                 return ids;
             }
         }
-        request.cursor = Some(page.next.expect("the last put is recorded"));
+        request.cursor = Some(page.next.expect("the last put is audited"));
     }
 }
 
@@ -177,7 +177,7 @@ async fn change_events_are_filtered_by_permission_and_omit_the_principal() {
     assert_eq!(
         told[1..],
         live.events(3).await,
-        "live and from storage are the same"
+        "live and replayed events are the same"
     );
     let changes: Vec<_> = told
         .iter()
@@ -277,11 +277,11 @@ async fn a_stream_closes_with_a_reason_on_revocation_and_shutdown() {
         .collect();
     std::fs::write(cluster.layout().grants(), less).expect("the grants are written");
     cluster.signal(0, Signal::HUP);
-    let closing = eventually("the right is gone", PATIENCE, async || {
+    let closing = eventually("the permission is revoked", PATIENCE, async || {
         // Cause an event, in case the stream is still open.
         let put = cluster.client().put("a", b"value").await;
         put.map_err(|error| error.to_string())?;
-        let event = stream.next().await.expect("it says why it ends");
+        let event = stream.next().await.expect("the stream says why it closes");
         if event.data["type"] == CLOSING {
             Ok(event.data)
         } else {
@@ -302,7 +302,7 @@ async fn a_stream_closes_with_a_reason_on_revocation_and_shutdown() {
     {
         last = stream.next().await;
     }
-    let closing = last.expect("it says why it ends").data;
+    let closing = last.expect("the stream says why it closes").data;
     assert_eq!(closing["data"], json!({"reason": "stopping"}));
     check_schema("stream-event", &[closing]);
 
@@ -332,7 +332,7 @@ async fn a_stream_closes_with_a_reason_on_revocation_and_shutdown() {
         });
         let mut details = of_node.filter_map(|record| record.detail.as_deref());
         let grants = details.find_map(|detail| detail.strip_prefix(done)?.strip_prefix(", grants "));
-        grants.expect("it is recorded").to_owned()
+        grants.expect("it is audited").to_owned()
     };
     assert_ne!(grants_when("unsealed as member 1"), grants_when("reloaded"));
 }
@@ -378,7 +378,7 @@ async fn event_source_stops_reconnecting_to_a_finished_stream() {
             .header("last-event-id", "1")
             .send()
             .await
-            .expect("an answer");
+            .expect("a response");
         assert_eq!(rest.status(), 200);
     }
     let nobody = StreamClient::new(&cluster, &cluster.identity("uri:nobody"));
@@ -430,8 +430,8 @@ async fn invalid_stream_requests_are_rejected_and_pruning_is_reported() {
         put.expect("a put");
     }
     let path = format!("{AUDIT}?after=0");
-    let mut stream = eventually("the first stream has ended", PATIENCE, async || {
-        listener.open(0, &path).await.ok_or("it is refused".to_owned())
+    let mut stream = eventually("the first stream has closed", PATIENCE, async || {
+        listener.open(0, &path).await.ok_or("it is rejected".to_owned())
     })
     .await;
     let events = stream.events(2).await;
@@ -458,7 +458,7 @@ async fn resuming_during_pruning_reports_every_gap() {
         let path = format!("{AUDIT}?after={position}");
         let mut stream = listener.open(0, &path).await.expect("a stream");
         for _ in 0..behind {
-            let event = stream.next().await.expect("it goes on");
+            let event = stream.next().await.expect("it continues");
             let id = event.id.expect("a number");
             if event.data["type"] == PRUNED {
                 assert_eq!(event.data["data"]["first"], position + 1);
@@ -473,7 +473,7 @@ async fn resuming_during_pruning_reports_every_gap() {
     load.stop().await;
     assert!(
         told > 0 && prunings > 0,
-        "{told} were told, {prunings} times some were gone"
+        "{told} events were sent, with {prunings} pruning notices"
     );
 }
 
@@ -534,7 +534,7 @@ async fn vanish(target: &Target, clients: usize) {
                 stream.flush().await.expect("it is sent");
                 if client % 4 == 3 {
                     let mut answer = [0; 15];
-                    stream.read_exact(&mut answer).await.expect("an answer");
+                    stream.read_exact(&mut answer).await.expect("a response");
                     assert_eq!(&answer, b"HTTP/1.1 200 OK");
                 }
             }
@@ -562,7 +562,7 @@ fn memory_kib(pid: u32) -> u64 {
     let status = std::fs::read_to_string(format!("/proc/{pid}/status")).expect("it runs");
     let line = status.lines().find_map(|line| line.strip_prefix("RssAnon:"));
     let figure = line.and_then(|line| line.split_whitespace().next());
-    figure.and_then(|kib| kib.parse().ok()).expect("a figure")
+    figure.and_then(|kib| kib.parse().ok()).expect("a number")
 }
 
 #[tokio::test]
@@ -594,11 +594,15 @@ async fn a_stalled_reader_is_dropped_without_affecting_others() {
         );
     }
     assert_eq!(stream.events(199).await.len(), 199);
-    eventually("the deaf one is dropped", PATIENCE, async || {
-        match metric(&cluster, "conclave_open_streams").await.as_str() {
-            "1" => Ok(()),
-            open => Err(format!("{open} are open")),
-        }
+    eventually("the stalled reader is dropped", PATIENCE, async || match metric(
+        &cluster,
+        "conclave_open_streams",
+    )
+    .await
+    .as_str()
+    {
+        "1" => Ok(()),
+        open => Err(format!("{open} are open")),
     })
     .await;
     let disconnected = "conclave_streams_ended_total{reason=\"disconnected\"}";
@@ -675,7 +679,7 @@ impl Stream {
             }
             let chunk = timeout(PATIENCE, self.response.chunk())
                 .await
-                .expect("it goes on");
+                .expect("it continues");
             self.unread += std::str::from_utf8(&chunk.ok()??).expect("text");
         }
     }
@@ -684,7 +688,7 @@ impl Stream {
     async fn events(&mut self, count: usize) -> Vec<Value> {
         let mut events = Vec::new();
         while events.len() < count {
-            let event = self.next().await.expect("it goes on");
+            let event = self.next().await.expect("it continues");
             events.extend(Some(event.data).filter(|data| !data.is_null()));
         }
         events
@@ -715,8 +719,8 @@ impl FollowCommand {
         let mut events: Vec<Value> = Vec::new();
         while !events.last().is_some_and(&is_last) {
             let line = timeout(PATIENCE, self.lines.next_line()).await;
-            let line = line.expect("it goes on").expect("text");
-            let line = line.expect("it does not end by itself");
+            let line = line.expect("it continues").expect("text");
+            let line = line.expect("it does not exit on its own");
             events.push(serde_json::from_str(&line).expect("JSON"));
         }
         events
@@ -741,7 +745,7 @@ fn check_schema(name: &str, events: &[Value]) {
                            [V(s).validate(event) for event in json.load(sys.stdin)]";
     let has_package = Command::new("python3").args(["-c", "import jsonschema"]).output();
     if !has_package.is_ok_and(|output| output.status.success()) {
-        return skip("docs/schemas: they are checked by Python 3 with the package jsonschema");
+        return skip("validating against docs/schemas needs Python 3 with the package jsonschema");
     }
     let schema = conclave_testkit::repository().join(format!("docs/schemas/{name}.json"));
     let mut python = Command::new("python3")
@@ -756,7 +760,7 @@ fn check_schema(name: &str, events: &[Value]) {
         .write_all(json!(events).to_string().as_bytes())
         .expect("it reads");
     drop(input);
-    let output = python.wait_with_output().expect("it ends");
+    let output = python.wait_with_output().expect("it finishes");
     assert!(
         output.status.success(),
         "{name}: {}",

@@ -6,7 +6,7 @@
 : "${folder:?}"
 
 start_engine() {
-  step "start an engine"
+  step "start a Docker engine"
   export DOCKER_HOST="unix://$folder/engine.sock" DOCKER_BUILDKIT=1
   # shellcheck disable=SC2016 # The inner shell expands them.
   unshare --net --mount sh -c 'ip link set lo up && exec dockerd "$@"' sh --data-root "$folder/data" \
@@ -24,7 +24,7 @@ stop_engine() {
 # links.
 make_debian_image() {
   local program=$1 library
-  step "make the image of Debian"
+  step "build the Debian image"
   # The engine has no network, so Dockerfile cannot install the CA roots.
   debootstrap --variant=minbase --include=ca-certificates bookworm "$folder/debian" >"$folder/debootstrap.log"
   for library in $(ldd "$program" | grep -o '/[^ ]*librocksdb[^ ]*'); do install -D "$library" "$folder/debian$library"; done

@@ -8,7 +8,7 @@ expect() { [ "$1" = "$2" ] || { echo "expected $1, not $2"; exit 1; }; }
 eventually() {
   local deadline=$((SECONDS + patience_s))
   until "$@" >"$folder/tried" 2>&1; do
-    [ "$SECONDS" -lt "$deadline" ] || { cat "$folder/tried"; echo "not in time: $*"; exit 1; }
+    [ "$SECONDS" -lt "$deadline" ] || { cat "$folder/tried"; echo "timed out: $*"; exit 1; }
     sleep 1
   done
   cat "$folder/tried"

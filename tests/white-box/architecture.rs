@@ -280,7 +280,7 @@ impl Dependencies {
 
     fn id(&self, name: &str) -> &str {
         let found = self.names.iter().find(|(_, known)| *known == name);
-        found.unwrap_or_else(|| panic!("{name} is no package")).0
+        found.unwrap_or_else(|| panic!("{name} is not a package")).0
     }
 }
 

@@ -114,7 +114,7 @@ async fn no_marker_is_stored_in_plaintext() {
         assert_eq!(shown_by_none.look_at(shown.as_bytes()), BTreeSet::new());
     }
 
-    let scratch = tempfile::tempdir().expect("a temporary folder");
+    let scratch = tempfile::tempdir().expect("a temporary directory");
     let search = Search::for_marks(&marks);
     for (node, copied) in copies_of_disks(&mut cluster, scratch.path())
         .await
@@ -172,7 +172,7 @@ async fn no_marker_is_stored_in_plaintext() {
 #[tokio::test]
 async fn the_search_finds_an_injected_leak() {
     let (mut cluster, _) = after_the_workload(Some(preloadable("leak"))).await;
-    let scratch = tempfile::tempdir().expect("a temporary folder");
+    let scratch = tempfile::tempdir().expect("a temporary directory");
     let search = Search::for_marks(&MARKS);
     let copies = copies_of_disks(&mut cluster, scratch.path()).await;
     // The workload's requests went to these two nodes.
@@ -188,7 +188,7 @@ async fn the_search_finds_an_injected_leak() {
 
 #[tokio::test]
 async fn the_search_finds_data_that_was_not_encrypted() {
-    let folder = tempfile::tempdir().expect("a temporary folder");
+    let folder = tempfile::tempdir().expect("a temporary directory");
     let cluster = lone_node::start(folder.path()).await;
     let leaked = |mark: &str| Sealed {
         key_term: 1,
@@ -237,13 +237,13 @@ async fn the_search_finds_data_that_was_not_encrypted() {
         }],
     };
     let deadline = Instant::now() + PATIENCE;
-    let answer = cluster.propose(command, deadline).await.expect("an answer");
+    let answer = cluster.propose(command, deadline).await.expect("a response");
     assert!(matches!(answer.outcome, Outcome::Done(_)), "{:?}", answer.outcome);
     assert!(cluster.wait_applied(answer.index, deadline).await);
     cluster.shutdown(Duration::from_secs(5)).await;
     drop(cluster);
 
-    let scratch = tempfile::tempdir().expect("a temporary folder");
+    let scratch = tempfile::tempdir().expect("a temporary directory");
     let copied = scratch.path().join("copy");
     folders::copy(&folder.path().join("data"), &copied);
     let found = Search::for_marks(&MARKS).through(&copied).marks;

@@ -93,7 +93,7 @@ fn check_all(faults: impl Fn(&Document) -> Vec<String>) {
         let path = document
             .path
             .strip_prefix(root())
-            .expect("it lies below")
+            .expect("the file is in the directory")
             .display()
             .to_string();
         let tell = |fault| format!("{path}: {fault}");
@@ -107,7 +107,7 @@ fn check_all(faults: impl Fn(&Document) -> Vec<String>) {
 fn documents() -> Vec<Document> {
     let (mut folders, mut found) = (vec![root().to_owned()], Vec::new());
     while let Some(folder) = folders.pop() {
-        for entry in fs::read_dir(folder).expect("a folder of the repository") {
+        for entry in fs::read_dir(folder).expect("a directory of the repository") {
             let entry = entry.expect("an entry");
             let (path, name) = (
                 entry.path(),
@@ -140,7 +140,7 @@ impl Document {
                 (None, None) => prose += &format!("{line}\n"),
             }
         }
-        assert!(open.is_none(), "{}: a block of code does not end", path.display());
+        assert!(open.is_none(), "{}: a code block is not closed", path.display());
         Self { path, prose, blocks }
     }
 
@@ -163,7 +163,7 @@ impl Document {
             .map_or((link, None), |(path, anchor)| (path, Some(anchor)));
         let target = match path {
             "" => self.path.clone(),
-            _ => self.path.parent().expect("a folder").join(path),
+            _ => self.path.parent().expect("a directory").join(path),
         };
         let Some(anchor) = anchor else {
             return target.exists();
@@ -308,7 +308,10 @@ fn simple_commands(line: &str) -> Vec<Vec<String>> {
     let (mut words, mut word, mut quote) = (vec![Vec::new()], String::new(), None);
     let end_word = |word: &mut String, words: &mut Vec<Vec<String>>| {
         if !word.is_empty() {
-            words.last_mut().expect("there is one").push(std::mem::take(word));
+            words
+                .last_mut()
+                .expect("the list is not empty")
+                .push(std::mem::take(word));
         }
     };
     let mut letters = line.chars().peekable();

@@ -99,7 +99,7 @@ async fn a_first_start_on_released_data_may_be_killed_or_lose_power_at_any_step(
             cluster.faults(NODE).take_as_durable(&data_dir);
             cluster.set_environment(NODE, "CONCLAVE_TEST_KILL_AT_SYNC", sync.to_string());
             cluster.spawn(NODE);
-            let has_started = eventually("the node ends or answers", PATIENCE, async || {
+            let has_started = eventually("the node exits or responds", PATIENCE, async || {
                 let asked = cluster.http(None).head(cluster.api(NODE)).send().await;
                 match asked {
                     Ok(_) => Ok(true),
@@ -114,7 +114,11 @@ async fn a_first_start_on_released_data_may_be_killed_or_lose_power_at_any_step(
             }
             assert!(all_in(&data_dir) == whole, "sync {sync}, {loses_power}");
             if has_started {
-                assert!(sync > 8, "it was not ended on its way:\n{}", cluster.logs());
+                assert!(
+                    sync > 8,
+                    "the node was not killed during startup:\n{}",
+                    cluster.logs()
+                );
                 break;
             }
             assert!(sync < 500, "it never starts:\n{}", cluster.logs());
@@ -174,7 +178,7 @@ async fn nodes_without_data(builder: Builder) -> TestCluster {
 async fn assert_holds(client: &Client, secrets: impl IntoIterator<Item = &StoredSecret>) {
     for secret in secrets {
         let name = secret.name;
-        let info = eventually("the secret is there", PATIENCE, async || {
+        let info = eventually("the secret exists", PATIENCE, async || {
             client
                 .info(name)
                 .await
@@ -217,7 +221,7 @@ pub fn released(format: &str) -> PathBuf {
 /// Unpacks a fixture's data directory for a node.
 pub fn unpack(cluster: &TestCluster, format: &str, node: usize) {
     let archive = &released(format).join(format!("node-{}.tar.xz", node + 1));
-    let folder = cluster.node(node).config.parent().expect("the node's folder");
+    let folder = cluster.node(node).config.parent().expect("the node's directory");
     let unpacked = Command::new("tar")
         .arg("--extract")
         .arg("--file")
@@ -226,7 +230,7 @@ pub fn unpack(cluster: &TestCluster, format: &str, node: usize) {
         .arg(folder)
         .status();
     assert!(
-        unpacked.expect("tar and xz are there").success(),
+        unpacked.expect("tar and xz are installed").success(),
         "{}",
         archive.display()
     );

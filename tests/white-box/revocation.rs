@@ -55,7 +55,7 @@ async fn a_revoked_client_certificate_is_rejected_permanently_by_every_node() {
     let (stolen, renewed) = (issue(&cluster, "stolen"), issue(&cluster, "renewed"));
     for node in 0..2 {
         let app = cluster.client_as(Some(&stolen)).at(node);
-        eventually("the node serves", PATIENCE, async || {
+        eventually("the node is ready", PATIENCE, async || {
             app.put("app/a", b"value")
                 .await
                 .map_err(|error| error.to_string())
@@ -79,7 +79,7 @@ async fn a_revoked_client_certificate_is_rejected_permanently_by_every_node() {
     assert!(said.contains(APP) && said.contains("is revoked"), "{said}");
     let fingerprint = fingerprint_of(&stolen.certificate);
     let until_refused = async |cluster: &TestCluster, node: usize| {
-        eventually("the node refuses it", REVOCATION_TIMEOUT, async || match health(
+        eventually("the node rejects it", REVOCATION_TIMEOUT, async || match health(
             cluster,
             node,
             &cluster.http(Some(&stolen)),
@@ -87,7 +87,7 @@ async fn a_revoked_client_certificate_is_rejected_permanently_by_every_node() {
         .await
         {
             Err(_) => Ok(()),
-            Ok(status) => Err(format!("node {node} answers {status}")),
+            Ok(status) => Err(format!("node {node} responds with {status}")),
         })
         .await;
     };
@@ -103,7 +103,7 @@ async fn a_revoked_client_certificate_is_rejected_permanently_by_every_node() {
     for stream in streams {
         tokio::time::timeout(REVOCATION_TIMEOUT, read_to_end(stream))
             .await
-            .expect("the stream ends");
+            .expect("the stream closes");
     }
     let app = cluster.client_as(Some(&renewed)).at(0);
     assert_eq!(
@@ -160,7 +160,7 @@ async fn a_revoked_client_certificate_is_rejected_permanently_by_every_node() {
     for node in [0, 2] {
         cluster.kill(node).await;
         cluster.spawn(node);
-        eventually("the node answers again", PATIENCE, async || {
+        eventually("the node responds again", PATIENCE, async || {
             health(&cluster, node, &cluster.http(Some(&renewed))).await
         })
         .await;
@@ -200,7 +200,7 @@ async fn a_node_with_a_revoked_certificate_is_isolated_until_it_gets_a_new_one()
     };
     let asked = cluster.client_of((behind + 1) % 3);
     let fingerprint = fingerprint_of(&stolen);
-    eventually("the node has shown it", PATIENCE, async || {
+    eventually("the node has presented it", PATIENCE, async || {
         let known = asked.certificates().await.map_err(|error| error.to_string())?;
         let shown = known
             .certificates
@@ -225,7 +225,7 @@ async fn a_node_with_a_revoked_certificate_is_isolated_until_it_gets_a_new_one()
         Some(ms) if ms < 3_000 => Err(format!("{ms} ms")),
         _ => Ok(status),
     };
-    eventually("the node is cut off", PATIENCE, async || {
+    eventually("the node is isolated", PATIENCE, async || {
         alone(cluster.status(behind).await.ok_or("no status")?).await
     })
     .await;
@@ -301,7 +301,7 @@ async fn crls_are_reloaded_and_an_unreadable_one_changes_nothing() {
     cluster.spawn(0);
     let (stolen, renewed) = (issue(&cluster, "stolen"), issue(&cluster, "renewed"));
     let held = cluster.http(Some(&stolen));
-    eventually("the node answers", PATIENCE, async || {
+    eventually("the node responds", PATIENCE, async || {
         health(&cluster, 0, &held).await
     })
     .await;
@@ -311,7 +311,7 @@ async fn crls_are_reloaded_and_an_unreadable_one_changes_nothing() {
 
     publish(&[&stolen]);
     reload(&mut cluster, "conclave_reloads_total").await;
-    eventually("it is refused", REVOCATION_TIMEOUT, async || {
+    eventually("it is rejected", REVOCATION_TIMEOUT, async || {
         match health(&cluster, 0, &held).await {
             Err(_) => Ok(()),
             Ok(status) => Err(status.to_string()),
@@ -337,7 +337,7 @@ async fn certificate_callers_are_served_with_any_staleness_bound() {
         .setting("cluster.staleness_bound_ms", "1")
         .launch();
     let client = cluster.client();
-    eventually("the cluster serves", PATIENCE, async || {
+    eventually("the cluster is ready", PATIENCE, async || {
         let put = client.put("a", b"value").await;
         put.map_err(|error| error.to_string())
     })
@@ -356,7 +356,7 @@ async fn a_partitioned_node_lists_members_and_certificates() {
     for node in [0, 1] {
         cluster.kill(node).await;
     }
-    eventually("the majority is lost", PATIENCE, async || {
+    eventually("the quorum is lost", PATIENCE, async || {
         match cluster.status(2).await {
             Some(status) if status.quorum_lost => Ok(()),
             other => Err(format!("{other:?}")),
@@ -376,7 +376,7 @@ async fn a_partitioned_node_lists_members_and_certificates() {
 /// An attacker with a node certificate but no keys deletes the stored revocations.
 #[tokio::test]
 async fn a_revocation_cannot_be_undone() {
-    let folder = tempfile::tempdir().expect("a folder");
+    let folder = tempfile::tempdir().expect("a directory");
     let cluster = lone_node::start(folder.path()).await;
     let follow =
         |certificates: &Arc<Certificates>| follow(&cluster, certificates, &[], Duration::from_secs(2));
@@ -410,7 +410,7 @@ async fn a_revocation_cannot_be_undone() {
     let (secret, _) = secrets
         .into_iter()
         .find(|(_, record)| {
-            let place = record.place.expect("it lies somewhere");
+            let place = record.place.expect("the revocation is stored");
             place.namespace == Token::SYSTEM_NAMESPACE && place.name.0 == stolen.start()
         })
         .expect("the revocation");
@@ -452,7 +452,7 @@ async fn a_revocation_cannot_be_undone() {
 /// An operator revokes many made-up fingerprints.
 #[tokio::test]
 async fn made_up_fingerprints_cannot_crowd_out_real_revocations() {
-    let folder = tempfile::tempdir().expect("a folder");
+    let folder = tempfile::tempdir().expect("a directory");
     let cluster = lone_node::start(folder.path()).await;
     let certificates = Arc::new(Certificates::default());
     let authority = Authority::generate(AuthorityKind::Clients, "test", Validity::days(2)).expect("a CA");
@@ -505,7 +505,7 @@ async fn revocation_state_is_stale_after_a_suspend() {
             self.0.since_boot() + Duration::from_millis(self.1.load(Ordering::SeqCst))
         }
     }
-    let folder = tempfile::tempdir().expect("a folder");
+    let folder = tempfile::tempdir().expect("a directory");
     let suspended_ms = Arc::new(AtomicU64::new(0));
     let clocks = SuspendedClocks(SystemClocks::default(), suspended_ms.clone());
     let cluster = lone_node::start_with(folder.path(), |parts| parts.clocks = Arc::new(clocks)).await;

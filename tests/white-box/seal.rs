@@ -63,7 +63,7 @@ async fn plaintext_stays_in_memory_and_is_never_compressed(cluster: &TestCluster
         .body(json!({"Name": "app/long"}).to_string())
         .send()
         .await
-        .expect("an answer");
+        .expect("a response");
     assert!(
         !response.headers().contains_key("content-encoding"),
         "{response:?}"
@@ -86,7 +86,7 @@ async fn a_sealed_node_says_why_and_votes(cluster: &mut TestCluster) {
         .seal_key_id
         .expect("a key's id");
     cluster.stop(sealed).await;
-    fs::remove_file(&key).expect("the key goes");
+    fs::remove_file(&key).expect("the key is removed");
     cluster.spawn(sealed);
     let reason = sealed_for(cluster, sealed, |reason| reason.contains("seal.key")).await;
     assert!(reason.contains("No such file"), "{reason}");
@@ -123,7 +123,7 @@ async fn a_sealed_node_says_why_and_votes(cluster: &mut TestCluster) {
     // The right key, but readable by others. It is rejected, also at startup, and the node keeps running.
     fs::write(&key, &right).expect("the key");
     fs::set_permissions(&key, fs::Permissions::from_mode(0o644)).expect("its mode");
-    let retried = cluster.client_of(sealed).seal_retry().await.expect("an answer");
+    let retried = cluster.client_of(sealed).seal_retry().await.expect("a response");
     let reason = retried.reason.expect("a reason");
     assert!(retried.sealed && reason.contains("0644"), "{reason}");
     let output = cluster
@@ -167,7 +167,7 @@ async fn a_sealed_leader_with_unsealed_followers(cluster: &mut TestCluster) {
     let key = key_of(cluster, leader);
     let right = fs::read(&key).expect("a key");
     cluster.stop(leader).await;
-    fs::remove_file(&key).expect("the key goes");
+    fs::remove_file(&key).expect("the key is removed");
     cluster.spawn(leader);
     sealed_for(cluster, leader, |reason| reason.contains("seal.key")).await;
     let id = cluster
@@ -242,7 +242,7 @@ async fn a_sealed_leader_with_unsealed_followers(cluster: &mut TestCluster) {
     let status = cluster.status(leader).await.expect("a status");
     assert!(
         status.sealed && status.role == NodeRole::Leader,
-        "it led all the time: {status:?}"
+        "the node was the leader throughout: {status:?}"
     );
 
     fs::write(&key, right).expect("the key");
@@ -348,7 +348,7 @@ async fn a_rotation_survives_load_and_the_loss_of_the_reencrypting_node() {
     let leader = cluster.leader().await;
     let rotated = cluster.client_of(leader).seal_rotate().await.expect("rotated");
     assert_eq!(rotated.key_term, Some(2));
-    let in_the_middle = eventually("some is sealed again", PATIENCE, async || {
+    let in_the_middle = eventually("re-encryption has started", PATIENCE, async || {
         let progress = seal(&cluster, leader).await?.reseal.ok_or("nothing yet")?;
         if progress.parts_resealed > 20 {
             Ok(progress)
@@ -359,13 +359,13 @@ async fn a_rotation_survives_load_and_the_loss_of_the_reencrypting_node() {
     .await;
     assert!(
         !in_the_middle.finished,
-        "it is too quick to be interrupted: {in_the_middle:?}"
+        "re-encryption finished too quickly to be interrupted: {in_the_middle:?}"
     );
     cluster.kill(leader).await;
 
     // The new leader resumes the re-encryption automatically.
     let successor = cluster.leader().await;
-    let finished = eventually("everything is sealed again", 3 * PATIENCE, async || {
+    let finished = eventually("re-encryption has finished", 3 * PATIENCE, async || {
         let progress = seal(&cluster, successor).await?.reseal.ok_or("nothing yet")?;
         if progress.finished {
             Ok(progress)
@@ -376,11 +376,14 @@ async fn a_rotation_survives_load_and_the_loss_of_the_reencrypting_node() {
     .await;
     assert!(
         finished.parts_resealed > 0,
-        "there was something left: {finished:?}"
+        "the new leader had work left: {finished:?}"
     );
     stop.store(true, Ordering::Relaxed);
-    let written = load.await.expect("the load ends");
-    assert!(written > 20, "only {written} writes went on meanwhile");
+    let written = load.await.expect("the load finishes");
+    assert!(
+        written > 20,
+        "only {written} writes succeeded during the rotation"
+    );
 
     cluster.restart(leader).await;
     for number in 0..SECRETS {
@@ -393,7 +396,7 @@ async fn a_rotation_survives_load_and_the_loss_of_the_reencrypting_node() {
     for node in 0..3 {
         cluster.stop(node).await;
         let terms = terms_of(&cluster.node(node).data_dir);
-        assert!(terms.len() >= 2 * SECRETS, "{} sealed parts", terms.len());
+        assert!(terms.len() >= 2 * SECRETS, "{} encrypted parts", terms.len());
         assert!(terms.iter().all(|term| *term == 2), "node {node}: {terms:?}");
     }
 }
@@ -520,7 +523,7 @@ async fn tells_clients_that_it_is_sealed(cluster: &TestCluster, node: usize) {
     ] {
         let response = requests::setec(&http, cluster, node, method, body)
             .await
-            .expect("an answer");
+            .expect("a response");
         assert!(response.headers().contains_key("retry-after"), "{response:?}");
         let (status, text) = requests::answer(Ok(response)).await;
         assert_eq!(status.as_u16(), 500, "{text}");
@@ -530,9 +533,9 @@ async fn tells_clients_that_it_is_sealed(cluster: &TestCluster, node: usize) {
         .get(format!("{}/conclave/v1/health", cluster.api(node)))
         .send()
         .await
-        .expect("an answer");
+        .expect("a response");
     assert_eq!(response.status().as_u16(), 503);
-    let health: Health = response.json().await.expect("a health");
+    let health: Health = response.json().await.expect("a health response");
     assert_eq!(health.state, HealthState::Sealed);
     // A sealed node rejects cluster operations, because it cannot audit them.
     let response = http
@@ -546,7 +549,7 @@ async fn tells_clients_that_it_is_sealed(cluster: &TestCluster, node: usize) {
     match client.get("app/password", None).await {
         Err(ClientError::Unavailable(message)) => assert!(message.contains("sealed"), "{message}"),
         Err(other) => panic!("{other}"),
-        Ok(_) => panic!("a sealed node disclosed a value"),
+        Ok(_) => panic!("a sealed node returned a value"),
     }
 }
 
@@ -563,8 +566,11 @@ async fn keep_writing(client: Client, stop: Arc<AtomicBool>) -> usize {
     while !stop.load(Ordering::Relaxed) {
         let name = format!("load/{}", written % 25);
         let value = format!("value {written}");
-        let version = client.put(&name, value.as_bytes()).await.expect("writes go on");
-        let read = client.get(&name, Some(version)).await.expect("reads go on");
+        let version = client
+            .put(&name, value.as_bytes())
+            .await
+            .expect("writes continue");
+        let read = client.get(&name, Some(version)).await.expect("reads continue");
         assert_eq!(read.value.as_slice(), value.as_bytes());
         written += 1;
         tokio::time::sleep(Duration::from_millis(50)).await;
@@ -574,7 +580,7 @@ async fn keep_writing(client: Client, stop: Arc<AtomicBool>) -> usize {
 
 /// The data key generations of all user data in a stopped node's database.
 fn terms_of(data_dir: &Path) -> Vec<u32> {
-    let scratch = tempfile::tempdir().expect("a temporary folder");
+    let scratch = tempfile::tempdir().expect("a temporary directory");
     let copied = scratch.path().join("state");
     folders::copy(&data_dir.join("state"), &copied);
     let view = Store::open(&copied).expect("the state").view();

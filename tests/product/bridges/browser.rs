@@ -109,7 +109,7 @@ async fn only_streams_are_readable(cluster: &TestCluster, reader: &Identity, ori
     ] {
         let url = format!("{}/conclave/v1/{path}", cluster.api(0));
         let request = cluster.http(Some(reader)).get(&url).header("origin", origin);
-        let answer = request.send().await.expect("an answer");
+        let answer = request.send().await.expect("a response");
         let headers = answer.headers();
         let allowed = headers
             .get("access-control-allow-origin")
@@ -125,7 +125,7 @@ async fn only_streams_are_readable(cluster: &TestCluster, reader: &Identity, ori
             .get(url)
             .send()
             .await
-            .expect("an answer");
+            .expect("a response");
         assert!(
             !plain.headers().contains_key("access-control-allow-origin"),
             "{path}"
@@ -144,7 +144,7 @@ fn answer(told: &Mutex<Vec<Value>>, request: &Request<Bytes>) -> Response<Full<B
 }
 
 async fn wait_for(told: &Mutex<Vec<Value>>, what: &Value) {
-    eventually("the page tells it", PATIENCE, async || {
+    eventually("the page reports it", PATIENCE, async || {
         let told = told.lock().expect("no panic");
         told.contains(what)
             .then_some(())
@@ -170,7 +170,7 @@ impl Browser {
         let home = cluster.path().join("home");
         let (keys, profile) = (home.join(".pki/nssdb"), home.join("profile/Default"));
         for folder in [&keys, &profile] {
-            fs::create_dir_all(folder).expect("a folder");
+            fs::create_dir_all(folder).expect("a directory");
         }
         let (database, bundle) = (format!("sql:{}", keys.display()), home.join("identity.p12"));
         run(Command::new("certutil").args(["-N", "--empty-password", "-d", &database]));

@@ -22,13 +22,13 @@ fn start(cluster: &TestCluster, arguments: &[&str], output: impl Into<Stdio>) ->
 
 /// Sends SIGKILL and waits for the process to exit.
 async fn kill(mut process: Child) {
-    process.kill().await.expect("it ran until now");
+    process.kill().await.expect("the process is still running");
 }
 
 /// Waits for a process to exit, and returns its exit code.
 async fn exit_code(mut process: Child) -> Option<i32> {
-    let ended = timeout(PATIENCE, process.wait()).await.expect("it ends");
-    ended.expect("it can be waited for").code()
+    let ended = timeout(PATIENCE, process.wait()).await.expect("it finishes");
+    ended.expect("the process can be awaited").code()
 }
 
 /// Puts these versions of a secret, each with a different value.

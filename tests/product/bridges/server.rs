@@ -69,7 +69,7 @@ impl Port {
 
 /// Uses the first node's API certificate, which is valid for loopback.
 fn acceptor(cluster: &TestCluster) -> TlsAcceptor {
-    let own = cluster.node(0).config.parent().expect("the node's folder");
+    let own = cluster.node(0).config.parent().expect("the node's directory");
     let certificate = CertificateDer::from_pem_file(own.join("api.pem")).expect("a certificate");
     let key = PrivateKeyDer::from_pem_file(own.join("api.key")).expect("its key");
     let config =

@@ -44,7 +44,7 @@ async fn rsyslog_receives_every_entry_in_order() {
         let follower = start(&cluster, &arguments, appended.expect("a file"));
         let last = *versions.end();
         put(&cluster, "a", versions).await;
-        eventually("rsyslog has the last record", PATIENCE, async || {
+        eventually("rsyslog has the last entry", PATIENCE, async || {
             let records = records(&received);
             let found = records.iter().any(|record| record["data"]["version"] == last);
             found.then_some(()).ok_or(format!("it has {}", records.len()))
@@ -52,7 +52,7 @@ async fn rsyslog_receives_every_entry_in_order() {
         .await;
         kill(follower).await;
         let pid = rsyslogd.id().and_then(|pid| Pid::from_raw(pid as i32));
-        kill_process(pid.expect("it runs"), Signal::TERM).expect("it is told to stop");
+        kill_process(pid.expect("it runs"), Signal::TERM).expect("the stop signal is sent");
         let stopped = timeout(PATIENCE, rsyslogd.wait()).await;
         assert!(stopped.expect("it stops").expect("it ran").success());
     }

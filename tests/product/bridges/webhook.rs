@@ -106,7 +106,7 @@ async fn an_unreliable_receiver_gets_every_event_in_order() {
     );
 
     let busy = posts.iter().position(|post| post.answer == Answer::Busy);
-    let busy = busy.expect("it was busy once");
+    let busy = busy.expect("the receiver was busy once");
     assert!(posts[busy + 1].at - posts[busy].at >= Duration::from_secs(1));
 }
 

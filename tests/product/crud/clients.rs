@@ -110,7 +110,7 @@ fn resolved(cluster: &TestCluster, node: usize, sdk: &Python, uris: &[&str]) -> 
     let mut input = program.stdin.take().expect("its input");
     input.write_all(lines.as_bytes()).expect("it listens");
     drop(input);
-    let output = program.wait_with_output().expect("it ends");
+    let output = program.wait_with_output().expect("it finishes");
     let said = succeeded("the SDK", &output);
     let line = |line: &str| serde_json::from_str(line).expect("JSON");
     said.lines().map(line).collect()

@@ -26,7 +26,7 @@ impl Cerbos {
     async fn start() -> Self {
         let program = build().await;
         let ports = Ports::choose(PortChoice::Free, 1).expect("free ports");
-        let folder = tempfile::tempdir().expect("a temporary folder");
+        let folder = tempfile::tempdir().expect("a temporary directory");
         let (http, grpc) = (ports.nodes()[0].api, ports.nodes()[0].cluster);
         let configuration = json!({
             "server": {
@@ -48,7 +48,7 @@ impl Cerbos {
             .spawn()
             .expect("it starts");
         let url = format!("http://127.0.0.1:{http}");
-        eventually("Cerbos serves", PATIENCE, async || {
+        eventually("Cerbos is ready", PATIENCE, async || {
             let connected = TcpStream::connect(("127.0.0.1", http)).await;
             connected.map(drop).map_err(|error| error.to_string())
         })

@@ -307,7 +307,7 @@ async fn a_decision_point_that_hangs_does_not_block_other_apis() {
         setec.json("get", json!({"Name": "app/api"})).await.expect(200);
     }
     for status in storm {
-        assert_eq!(status.await.expect("an answer"), 503);
+        assert_eq!(status.await.expect("a response"), 503);
     }
 }
 
@@ -385,7 +385,7 @@ fn text(status: u16, text: &str) -> PdpBehaviour {
 
 #[track_caller]
 fn only(mut asked: Vec<Question>) -> Question {
-    assert_eq!(asked.len(), 1, "it is asked once");
+    assert_eq!(asked.len(), 1, "the decision point is called once");
     asked.remove(0)
 }
 
@@ -399,7 +399,7 @@ fn record_of(cluster: &TestCluster, request_id: &Value) -> Value {
     let mut of_it = records.filter(|record: &Value| record["request_id"] == *request_id);
     let record = of_it
         .next()
-        .unwrap_or_else(|| panic!("no record of it: {listed}"));
+        .unwrap_or_else(|| panic!("no audit entry for it: {listed}"));
     assert_eq!(of_it.next(), None);
     record
 }

@@ -16,7 +16,7 @@ const ROUND: usize = 500;
 const ROUNDS: usize = 5;
 
 #[tokio::test]
-#[ignore = "it measures, which takes a machine that does nothing else"]
+#[ignore = "a measurement, which needs an idle host"]
 async fn a_crud_read_is_not_much_slower_than_a_setec_read() {
     let provider = Provider::start().await;
     let point = StandIn::start(|_| async { Reply::of(json!({ "decision": true })) }).await;

@@ -100,7 +100,7 @@ async fn a_token_is_limited_by_its_scopes_and_grants() {
         cluster.succeed(&line)
     };
     let denied = listed(&["bob", "--purpose", "read", "--effect", "deny"]);
-    let denied: Value = serde_json::from_str(denied.trim()).expect("one record");
+    let denied: Value = serde_json::from_str(denied.trim()).expect("one audit entry");
     assert_eq!(
         (
             &denied["decided_by"],

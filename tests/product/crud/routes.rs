@@ -69,7 +69,7 @@ async fn the_other_apis_read_what_this_one_writes() {
             .value();
         assert_eq!(got, (bytes.clone().into_bytes(), 1), "{name}");
         assert_eq!(vault.fields(name).await, (fields, 1), "{name}");
-        let (path, last) = name.split_once('/').expect("a folder");
+        let (path, last) = name.split_once('/').expect("a directory");
         let by_path = format!(
             "secrets-by-path/versions/latest_enabled/access?project_id={}&secret_path=/{path}&secret_name={last}",
             scaleway.project_id
@@ -312,7 +312,7 @@ async fn events_and_the_audit_log_are_served() {
     }
 
     let request = crud.request(Method::GET, "/events", &[]);
-    let mut stream = request.send().await.expect("an answer");
+    let mut stream = request.send().await.expect("a response");
     assert_eq!(stream.status(), 200);
     assert_eq!(stream.headers()["content-type"], "text/event-stream");
     crud.write(&format!("{SECRET}events/one"), json!({ "a": "hidden" }))
@@ -320,7 +320,7 @@ async fn events_and_the_audit_log_are_served() {
         .expect(200);
     let mut said = String::new();
     while !said.contains("events/one") {
-        let chunk = stream.chunk().await.expect("it goes on").expect("it goes on");
+        let chunk = stream.chunk().await.expect("it continues").expect("it continues");
         said.push_str(&String::from_utf8_lossy(&chunk));
     }
     assert!(!said.contains("hidden"), "{said}");

@@ -148,9 +148,9 @@ fn official(uris: &[String]) -> Vec<Value> {
     let writing = std::thread::spawn(move || input.write_all((lines.join("\n") + "\n").as_bytes()));
     let said = succeeded(
         "the official parser",
-        &python.wait_with_output().expect("it ends"),
+        &python.wait_with_output().expect("it finishes"),
     );
-    writing.join().expect("the thread ends").expect("all is read");
+    writing.join().expect("the thread finishes").expect("all is read");
     let read: Vec<Value> = said
         .lines()
         .map(|line| serde_json::from_str(line).expect("JSON"))

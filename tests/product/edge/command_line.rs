@@ -27,7 +27,7 @@ async fn prompts_and_confirmations_work_on_a_terminal() {
         .start()
         .await;
     if Command::new("script").arg("--version").output().is_err() {
-        return skip("the program `script` of util-linux is missing: nothing is tried on a terminal");
+        return skip("util-linux's `script` is missing, so the terminal tests do not run");
     }
     // The value is prompted for twice and never echoed.
     let mut put = Terminal::run(&cluster, &["put", "app/typed"]).await;
@@ -172,7 +172,7 @@ async fn every_command_supports_json() {
 
 #[test]
 fn config_check_reports_errors_by_line() {
-    let folder = tempfile::tempdir().expect("a temporary folder");
+    let folder = tempfile::tempdir().expect("a temporary directory");
     let path = folder.path().join("node.toml");
     let check = |text: &str, more: &[&str]| {
         fs::write(&path, text).expect("a file");
@@ -260,7 +260,7 @@ fn shells_get_completions() {
 /// The commands that `conclave dev` prints can be pasted unchanged.
 #[tokio::test]
 async fn the_commands_that_dev_prints_can_be_pasted() {
-    let outer = tempfile::tempdir().expect("a temporary folder");
+    let outer = tempfile::tempdir().expect("a temporary directory");
     let folder = outer.path().join("a folder");
     let mut dev = tokio::process::Command::new(*PROGRAM)
         .args(["dev", "--nodes", "1", "--port-base", "0", "--data-dir"])
@@ -279,7 +279,7 @@ async fn the_commands_that_dev_prints_can_be_pasted() {
         let line = tokio::time::timeout(2 * PATIENCE, lines.next_line())
             .await
             .expect("a line in time");
-        said.push(line.expect("text").expect("it runs on"));
+        said.push(line.expect("text").expect("it keeps running"));
     }
     let announced: Value =
         serde_json::from_slice(&fs::read(folder.join("dev.json")).expect("dev.json")).expect("JSON");
@@ -320,8 +320,8 @@ async fn the_commands_that_dev_prints_can_be_pasted() {
     kill_process(pid, Signal::TERM).expect("it runs");
     let ended = tokio::time::timeout(PATIENCE, dev.wait())
         .await
-        .expect("it ends")
-        .expect("it ends");
+        .expect("it finishes")
+        .expect("it finishes");
     assert!(ended.success(), "{ended}");
 }
 
@@ -329,9 +329,9 @@ async fn the_commands_that_dev_prints_can_be_pasted() {
 #[tokio::test]
 async fn dev_at_a_terminal() {
     if Command::new("script").arg("--version").output().is_err() {
-        return skip("the program `script` of util-linux is missing: nothing is tried on a terminal");
+        return skip("util-linux's `script` is missing, so the terminal tests do not run");
     }
-    let outer = tempfile::tempdir().expect("a temporary folder");
+    let outer = tempfile::tempdir().expect("a temporary directory");
     let folder = outer.path().join("dev");
     let arguments = ["dev", "--nodes", "1", "--port-base", "0", "--data-dir"];
     let mut dev = Terminal::start(
@@ -375,15 +375,15 @@ async fn dev_at_a_terminal() {
     let ended = tokio::time::timeout(PATIENCE, again.wait())
         .await
         .expect("it is stopped, too")
-        .expect("it ends");
+        .expect("it finishes");
     assert!(ended.success(), "{ended}");
-    assert!(!data_dir.join("runtime.json").exists(), "it stopped in order");
+    assert!(!data_dir.join("runtime.json").exists(), "it stopped cleanly");
 }
 
 /// Sets up a production node with only `conclave pki` and `conclave seal generate-key`.
 #[tokio::test]
 async fn pki_and_seal_commands_set_up_a_production_node() {
-    let folder = tempfile::tempdir().expect("a temporary folder");
+    let folder = tempfile::tempdir().expect("a temporary directory");
     let ports = Ports::choose(PortChoice::Free, 1).expect("free ports");
     let ports = ports.nodes()[0];
     let here = |arguments: &[&str]| {
@@ -448,7 +448,7 @@ key_file = "seal.key"
             .args(arguments);
         run(&mut command, b"value")
     };
-    eventually("the node serves", PATIENCE, async || {
+    eventually("the node is ready", PATIENCE, async || {
         let output = by("alice", &["put", "a", "--timeout-s", "5"]);
         if output.status.success() {
             return Ok(());
@@ -466,8 +466,8 @@ key_file = "seal.key"
     kill_process(pid, Signal::TERM).expect("it runs");
     let ended = tokio::time::timeout(PATIENCE, node.wait())
         .await
-        .expect("it ends")
-        .expect("it ends");
+        .expect("it finishes")
+        .expect("it finishes");
     assert!(ended.success(), "{ended}");
 }
 
@@ -521,7 +521,7 @@ impl Terminal {
 
     async fn wait_for(&mut self, text: &str) {
         while !self.shown.contains(text) {
-            assert!(self.read().await, "it ended before {text:?}: {}", self.shown);
+            assert!(self.read().await, "it exited before {text:?}: {}", self.shown);
         }
     }
 
@@ -529,7 +529,7 @@ impl Terminal {
         let mut bytes = [0; 1024];
         let count = tokio::time::timeout(PATIENCE, self.output.read(&mut bytes))
             .await
-            .unwrap_or_else(|_| panic!("nothing comes after {:?}", self.shown))
+            .unwrap_or_else(|_| panic!("no output after {:?}", self.shown))
             .expect("script runs");
         self.shown.push_str(&String::from_utf8_lossy(&bytes[..count]));
         count > 0
@@ -554,10 +554,10 @@ impl Terminal {
     async fn answer_hidden(&mut self, question: &str, answer: &str) {
         self.wait_for(question).await;
         let device = fs::File::open(&self.device).expect("the terminal");
-        eventually("the terminal hides what is typed", PATIENCE, async || {
+        eventually("the terminal turns echo off", PATIENCE, async || {
             let modes = tcgetattr(&device).map_err(|error| error.to_string())?;
             if modes.local_modes.contains(LocalModes::ECHO) {
-                Err("it shows it".to_owned())
+                Err("echo is still on".to_owned())
             } else {
                 Ok(())
             }
@@ -573,9 +573,9 @@ impl Terminal {
         drop(self.input);
         let status = tokio::time::timeout(PATIENCE, self.child.wait())
             .await
-            .expect("it ends")
-            .expect("it ends");
-        (self.shown, status.code().expect("it ended by itself"))
+            .expect("it finishes")
+            .expect("it finishes");
+        (self.shown, status.code().expect("it exited normally"))
     }
 }
 
@@ -589,5 +589,5 @@ fn run(command: &mut Command, input: &[u8]) -> Output {
         .expect("the command starts");
     // A command that does not read its input closes it.
     let _ = child.stdin.take().expect("piped").write_all(input);
-    child.wait_with_output().expect("the command ends")
+    child.wait_with_output().expect("the command exits")
 }

@@ -49,7 +49,7 @@ async fn every_ca_in_a_bundle_is_loaded_whatever_its_formatting() {
         assert_eq!(errors, Vec::<String>::new(), "{how}");
         for identity in [&cluster.administrator(), &their_client] {
             let client = client(&cluster, identity);
-            let health = eventually("the client is let in", PATIENCE, async || {
+            let health = eventually("the client is accepted", PATIENCE, async || {
                 client.health().await.map_err(|error| error.to_string())
             });
             health.await;
@@ -69,7 +69,7 @@ async fn every_ca_in_a_bundle_is_loaded_whatever_its_formatting() {
     client(&cluster, &their_client)
         .health()
         .await
-        .expect("the old bundle is in force");
+        .expect("the old bundle is active");
 }
 
 #[tokio::test]
@@ -80,18 +80,18 @@ async fn a_bad_api_certificate_does_not_block_reloading_client_cas() {
         client(&cluster, &cluster.administrator()),
         client(&cluster, &their_client),
     );
-    old.health().await.expect("the old authority is in force");
+    old.health().await.expect("the old CA is active");
     fs::write(cluster.layout().client_authority().0, theirs).expect("the client CA");
     let folder = folder(&cluster);
     fs::write(folder.join("api.pem"), "half a").expect("the certificate");
     cluster.signal(0, Signal::HUP);
-    eventually("the new authority is in force", PATIENCE, async || {
+    eventually("the new CA is active", PATIENCE, async || {
         new.health().await.map_err(|error| error.to_string())
     })
     .await;
     let refused = old.health().await.map(drop);
-    assert!(refused.is_err(), "the old authority still is: {refused:?}");
-    eventually("the log says what stayed", PATIENCE, async || {
+    assert!(refused.is_err(), "the old CA is still active: {refused:?}");
+    eventually("the log says what was not reloaded", PATIENCE, async || {
         let log = requests::log(&cluster, 0);
         let is_said = log.contains("the API's certificate and key are old: ");
         if is_said { Ok(()) } else { Err(log) }
@@ -113,10 +113,10 @@ async fn reloading_empty_or_missing_grants_causes_no_lockout() {
     ] {
         match left {
             Some(text) => fs::write(&grants, text).expect("the grants"),
-            None => fs::remove_file(&grants).expect("the grants were there"),
+            None => fs::remove_file(&grants).expect("the grants file exists"),
         }
         cluster.signal(0, Signal::HUP);
-        eventually("the status says so", PATIENCE, async || {
+        eventually("the status shows it", PATIENCE, async || {
             let status = cluster.status(0).await.ok_or("the operator is locked out")?;
             assert_eq!(status.grants_digest, before);
             match status.grants_error {
@@ -125,11 +125,15 @@ async fn reloading_empty_or_missing_grants_causes_no_lockout() {
             }
         })
         .await;
-        eventually("the metric says so", PATIENCE, async || {
-            match requests::metric(&cluster, 0, "conclave_reload_failed").await {
-                1.0 => Ok(()),
-                other => Err(other.to_string()),
-            }
+        eventually("the metric shows it", PATIENCE, async || match requests::metric(
+            &cluster,
+            0,
+            "conclave_reload_failed",
+        )
+        .await
+        {
+            1.0 => Ok(()),
+            other => Err(other.to_string()),
         })
         .await;
     }
@@ -139,7 +143,7 @@ async fn reloading_empty_or_missing_grants_causes_no_lockout() {
     for (text, is_operator) in [(others, false), (&whole, true)] {
         fs::write(&grants, text).expect("the grants");
         cluster.signal(0, Signal::HUP);
-        eventually("the table is taken up", PATIENCE, async || {
+        eventually("the grants are loaded", PATIENCE, async || {
             match cluster.status(0).await.is_some() {
                 is if is == is_operator => Ok(()),
                 other => Err(format!("operator: {other}")),
@@ -158,7 +162,7 @@ async fn reloading_empty_or_missing_grants_causes_no_lockout() {
         text(&checked.stdout).contains("gives nobody any right"),
         "{checked:?}"
     );
-    fs::remove_file(&grants).expect("the grants were there");
+    fs::remove_file(&grants).expect("the grants file exists");
     let config = cluster.node(0).config.clone();
     let followed = fs::read_to_string(&config)
         .expect("the configuration")
@@ -166,25 +170,27 @@ async fn reloading_empty_or_missing_grants_causes_no_lockout() {
     assert!(followed.contains("follow"), "{followed}");
     fs::write(&config, followed).expect("the configuration");
     cluster.spawn(0);
-    eventually("the node says what it lacks", PATIENCE, async || {
+    eventually("the node warns about the missing grants", PATIENCE, async || {
         let log = requests::log(&cluster, 0);
         let warned = log.contains("nobody has rights until it is read");
         if warned { Ok(()) } else { Err(log) }
     })
     .await;
     fs::write(&grants, &whole).expect("the grants");
-    eventually("the operator has rights again", PATIENCE, async || {
+    eventually("the operator has permissions again", PATIENCE, async || {
         answers(&cluster).await
     })
     .await;
     // With `grants.follow`, later changes are loaded automatically too.
     fs::write(&grants, others).expect("the grants");
-    eventually("the operator has none", PATIENCE, async || {
-        match cluster.status(0).await {
+    eventually(
+        "the operator has no permissions",
+        PATIENCE,
+        async || match cluster.status(0).await {
             None => Ok(()),
             Some(_) => Err("still an operator".to_owned()),
-        }
-    })
+        },
+    )
     .await;
 }
 
@@ -195,8 +201,8 @@ async fn check_start_and_reload_apply_the_same_key_file_permissions() {
     let keys = ["api.key", "node.key"].map(|name| folder.join(name));
     let set = |mode: u32, owner: Option<u32>| {
         for key in &keys {
-            chown(key, owner, None).expect("only root can give files away");
-            fs::set_permissions(key, fs::Permissions::from_mode(mode)).expect("the key is ours");
+            chown(key, owner, None).expect("only root can change the owner of a file");
+            fs::set_permissions(key, fs::Permissions::from_mode(mode)).expect("the key's mode is set");
         }
     };
     let is_root = rustix::process::geteuid().is_root();
@@ -232,10 +238,10 @@ async fn check_start_and_reload_apply_the_same_key_file_permissions() {
 
     // The same rule applies to the seal key. The node stays unsealed, and warns that it will start sealed.
     let seal_key = cluster.layout().seal_key();
-    fs::set_permissions(&seal_key, fs::Permissions::from_mode(0o644)).expect("the key is ours");
+    fs::set_permissions(&seal_key, fs::Permissions::from_mode(0o644)).expect("the key's mode is set");
     cluster.signal(0, Signal::HUP);
-    eventually("the status says so", PATIENCE, async || {
-        let status = cluster.status(0).await.ok_or("no answer")?;
+    eventually("the status shows it", PATIENCE, async || {
+        let status = cluster.status(0).await.ok_or("no response")?;
         match status.seal_warning {
             Some(warning) if warning.contains("lets others read it") && !status.sealed => Ok(()),
             other => Err(format!("{other:?}")),
@@ -258,7 +264,7 @@ fn is_final(code: Option<i32>) -> bool {
     let codes = UNIT
         .lines()
         .find_map(|line| line.strip_prefix("RestartPreventExitStatus="));
-    let mut codes = codes.expect("the unit names them").split(' ');
+    let mut codes = codes.expect("the unit lists the exit codes").split(' ');
     codes.any(|known| known.parse().ok() == code)
 }
 
@@ -279,12 +285,12 @@ async fn transient_startup_errors_do_not_prevent_a_restart() {
         let whole = fs::read(&path).expect("the file");
         match left {
             Some(text) => fs::write(&path, text).expect("written"),
-            None => fs::remove_file(&path).expect("it was there"),
+            None => fs::remove_file(&path).expect("it exists"),
         }
         let code = ends(&mut cluster).await;
         assert!(!is_final(code), "{missing}: {code:?}");
         fs::write(&path, whole).expect("written");
-        fs::set_permissions(&path, fs::Permissions::from_mode(0o600)).expect("it is ours");
+        fs::set_permissions(&path, fs::Permissions::from_mode(0o600)).expect("the test owns the file");
     }
     // An error that only a configuration change can fix.
     let config = fs::read_to_string(&cluster.node(0).config).expect("the configuration");
@@ -299,21 +305,25 @@ async fn transient_startup_errors_do_not_prevent_a_restart() {
     assert!(!is_final(code), "{code:?}");
     assert!(requests::log(&cluster, 0).contains("not valid yet"));
     cluster.spawn(0);
-    eventually("it starts once its time has come", PATIENCE, async || {
-        // Restart the node, as a supervisor would.
-        if !cluster.runs(0) {
-            cluster.wait_for_end(0).await;
-            cluster.spawn(0);
-        }
-        answers(&cluster).await
-    })
+    eventually(
+        "the node starts once its certificate is valid",
+        PATIENCE,
+        async || {
+            // Restart the node, as a supervisor would.
+            if !cluster.runs(0) {
+                cluster.wait_for_end(0).await;
+                cluster.spawn(0);
+            }
+            answers(&cluster).await
+        },
+    )
     .await;
 }
 
 /// Whether the node returns its status to the operator.
 async fn answers(cluster: &TestCluster) -> Result<(), String> {
     let status = cluster.status(0).await;
-    status.map(drop).ok_or_else(|| "no answer".to_owned())
+    status.map(drop).ok_or_else(|| "no response".to_owned())
 }
 
 fn write_node_certificate(cluster: &TestCluster, from: SystemTime) {
@@ -360,7 +370,7 @@ fn other_client(cluster: &TestCluster) -> (String, Identity) {
 /// The directory of the node's configuration and keys.
 fn folder(cluster: &TestCluster) -> PathBuf {
     let folder = cluster.node(0).config.parent();
-    folder.expect("the node's folder").to_owned()
+    folder.expect("the node's directory").to_owned()
 }
 
 /// A client with its own connections.

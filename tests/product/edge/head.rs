@@ -43,11 +43,11 @@ async fn head(cluster: &TestCluster, identity: Option<&Identity>, path: &str, ho
         .http(identity)
         .request(Method::HEAD, format!("{}{path}", cluster.api(0)))
         .header("host", host);
-    let answer = request.send().await.expect("an answer");
+    let answer = request.send().await.expect("a response");
     assert_eq!(answer.version(), Version::HTTP_2);
     let status = answer.status().as_u16();
     // A body would violate the protocol and reset the stream.
-    let body = answer.bytes().await.expect("a whole answer");
+    let body = answer.bytes().await.expect("a complete response");
     assert!(body.is_empty(), "{path}: {body:?}");
     status
 }

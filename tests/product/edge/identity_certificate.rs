@@ -233,7 +233,11 @@ async fn without_a_certificate(cluster: &TestCluster) {
         .get(format!("{}/conclave/v1/health", cluster.api(0)))
         .send()
         .await;
-    assert_eq!(requests::answer(health).await.0, 200, "health is for everybody");
+    assert_eq!(
+        requests::answer(health).await.0,
+        200,
+        "health needs no authentication"
+    );
     let refused = requests::metric(cluster, 0, "conclave_unidentified_callers_total").await - counted;
     assert_eq!(refused, 43.0);
     requests::logs(cluster, 0, "no client certificate was shown").await;
@@ -326,11 +330,11 @@ async fn dev_access_requires_a_dev_cluster_on_loopback_without_a_tailnet() {
 
 async fn assert_denies_anonymous_callers(cluster: &TestCluster) {
     let nobody = cluster.client_as(None);
-    let refused = eventually("it answers", PATIENCE, async || {
+    let refused = eventually("the node responds", PATIENCE, async || {
         match nobody.get("dev/a", None).await {
             Err(error @ ClientError::Unavailable(_)) => Err(error.to_string()),
             Err(error) => Ok(error),
-            Ok(_) => panic!("nobody was let in"),
+            Ok(_) => panic!("an unauthenticated caller was accepted"),
         }
     })
     .await;

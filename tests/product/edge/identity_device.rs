@@ -85,7 +85,7 @@ async fn a_device_certificate_from_another_ca_is_denied() {
     let request = CertificateParams::default().serialize_request(&key_pair);
     let request = request.expect("a request").pem().expect("by PEM");
     let requested = RequestedKey::of_request(&request).expect("a key");
-    let name = DeviceName::parse(&uri).expect("a machine's name");
+    let name = DeviceName::parse(&uri).expect("a device's name");
     let other = Authority::generate(AuthorityKind::Devices, "dev", Validity::days(1)).expect("a CA");
     let by_another = other.certify_device(&name, &requested, Validity::days(1));
     for posing in [by_himself, by_another.expect("a certificate")] {
@@ -172,8 +172,10 @@ async fn a_sealed_or_isolated_node_reports_an_outage_to_a_device() {
     let alone = cluster.client_as(Some(&machine.identity)).at(0);
     let alone = alone.with_timeout(Duration::from_secs(5));
     match alone.get(SECRET, None).await {
-        Ok(_) => panic!("nobody confirmed that the machine is there still"),
-        Err(ClientError::Denied(error)) => panic!("nobody confirmed that it is gone: {error}"),
+        Ok(_) => panic!("the node cannot confirm that the device still exists"),
+        Err(ClientError::Denied(error)) => {
+            panic!("the node cannot confirm that the device is deleted: {error}")
+        }
         Err(_) => {}
     }
 }

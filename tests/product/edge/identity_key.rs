@@ -272,13 +272,13 @@ async fn keys_cannot_escalate_permissions_and_secret_keys_are_not_stored() {
         assert_eq!(made.is_ok(), is_made, "{scopes}: {:?}", made.err());
     }
     let tagged = CreateAuthKey {
-        tags: Tags::new(["tag:ci".parse().expect("a tag")]).expect("it is one"),
+        tags: Tags::new(["tag:ci".parse().expect("a tag")]).expect("a valid request"),
         ..CreateAuthKey::default()
     };
     let refused = operator.create_auth_key(&tagged).await;
     assert!(matches!(refused, Err(ClientError::Denied(_))));
     let untagged = operator.create_auth_key(&CreateAuthKey::default()).await;
-    untagged.expect("a key whose machines are granted nothing");
+    untagged.expect("a key whose devices have no grants");
     let line = [
         "keys",
         "create-scaleway",
@@ -298,12 +298,12 @@ async fn keys_cannot_escalate_permissions_and_secret_keys_are_not_stored() {
         limit: Some(1_000),
         ..AuditListRequest::default()
     };
-    let audit = cluster.client().audit_list(&page).await.expect("the audit");
+    let audit = cluster.client().audit_list(&page).await.expect("the audit log");
     let audit = serde_json::to_string(&audit).expect("JSON");
     let access_key = made["access_key"].as_str().expect("an access key");
     assert!(
         audit.contains(&format!("key:{access_key}")),
-        "its holder is named"
+        "the key's principal is in the audit log"
     );
     assert!(!audit.contains(secret_key));
 

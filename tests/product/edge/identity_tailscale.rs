@@ -57,7 +57,7 @@ async fn users_and_tagged_nodes_have_their_own_capabilities() {
     says(cluster, &alice, "get", json!({"Name": "prod/a"}), 403).await;
     let asked = daemon.asked();
     let who: Vec<&String> = asked.iter().filter(|route| route.contains("/whois")).collect();
-    assert_eq!(who.len(), 1, "one connection is asked about once: {asked:?}");
+    assert_eq!(who.len(), 1, "each connection is looked up once: {asked:?}");
     assert!(
         who[0].starts_with("/localapi/v0/whois?addr=127.0.0.1:"),
         "{asked:?}"
@@ -139,7 +139,7 @@ async fn a_certificate_takes_precedence_over_the_daemon() {
     let reader = cluster.http(Some(&cluster.identity("uri:looker")));
     says(cluster, &reader, "info", json!({"Name": "dev/a"}), 200).await;
     says(cluster, &reader, "get", json!({"Name": "dev/a"}), 403).await;
-    assert_eq!(daemon.asked().len(), asked_before, "nobody needed to be asked");
+    assert_eq!(daemon.asked().len(), asked_before, "the daemon is not queried");
 }
 
 /// Also covers the lenient forms that Go's JSON decoder accepts.
@@ -169,7 +169,7 @@ async fn a_userspace_daemon_identifies_callers_by_port() {
         &[(CAPABILITY, json!([{"action": ["get"], "secret": ["*"]}]))],
     );
     daemon.stands(running(&["100.64.0.1"], false));
-    eventually("the daemon's new state holds", PATIENCE, async || {
+    eventually("the daemon's new status takes effect", PATIENCE, async || {
         says(cluster, &caller(cluster), "get", json!({"Name": "dev/a"}), 200).await;
         let asked = daemon.asked();
         let by_port = asked
@@ -199,14 +199,14 @@ async fn an_identity_is_cached_for_ten_seconds() {
     // A revoked capability stops working on an open connection within ten seconds.
     daemon.names(bob(), &[]);
     says(cluster, &alice, "get", json!({"Name": "dev/a"}), 200).await;
-    assert_eq!(daemon.asked().len(), asked_before, "the answer was believed");
-    eventually("the withdrawal holds", PATIENCE, async || {
+    assert_eq!(daemon.asked().len(), asked_before, "the identity was cached");
+    eventually("the revocation takes effect", PATIENCE, async || {
         // Use the time at which the request is sent, so that a slow response cannot fail the test.
         let sent_after = cached.elapsed();
         match status_of(cluster, &alice, "get", json!({"Name": "dev/a"})).await {
             403 => Ok(()),
             200 if sent_after >= CACHE_TTL + Duration::from_secs(4) => {
-                panic!("it was believed for {sent_after:?}")
+                panic!("the identity was cached for {sent_after:?}")
             }
             other => Err(other.to_string()),
         }
@@ -215,7 +215,7 @@ async fn an_identity_is_cached_for_ten_seconds() {
     let took = began.elapsed();
     assert!(
         took >= CACHE_TTL - Duration::from_secs(1),
-        "it was asked again after {took:?}"
+        "the daemon was queried again after {took:?}"
     );
 }
 
@@ -256,7 +256,7 @@ async fn unidentified_callers_are_denied_logged_and_counted() {
         ),
     ] {
         daemon.stands(status);
-        let text = eventually("the daemon's new state holds", PATIENCE, async || {
+        let text = eventually("the daemon's new status takes effect", PATIENCE, async || {
             let response =
                 requests::setec(&caller(cluster), cluster, 0, "get", json!({"Name": "dev/a"})).await;
             let (status, text) = requests::answer(response).await;
@@ -273,14 +273,17 @@ async fn unidentified_callers_are_denied_logged_and_counted() {
     }
 
     daemon.stands(running(&["127.0.0.1"], true));
-    eventually(
-        "the daemon is believed again",
-        PATIENCE,
-        async || match status_of(cluster, &caller(cluster), "get", json!({"Name": "dev/a"})).await {
-            200 => Ok(()),
-            other => Err(other.to_string()),
-        },
+    eventually("the daemon is trusted again", PATIENCE, async || match status_of(
+        cluster,
+        &caller(cluster),
+        "get",
+        json!({"Name": "dev/a"}),
     )
+    .await
+    {
+        200 => Ok(()),
+        other => Err(other.to_string()),
+    })
     .await;
     drop(daemon);
     let gone = caller(cluster);
@@ -294,7 +297,7 @@ async fn unidentified_callers_are_denied_logged_and_counted() {
     let since: Vec<String> = audit_records(cluster).await.split_off(entries.len());
     assert!(
         since.iter().all(|record| !record.contains("denied")),
-        "an unidentified caller wrote into the log: {since:?}"
+        "an unidentified caller caused a log entry: {since:?}"
     );
 }
 
@@ -311,7 +314,7 @@ async fn node_with(daemon: &Daemon) -> TestCluster {
     let listen = if std::net::TcpListener::bind("[::]:0").is_ok() {
         format!("[::]:{port}")
     } else {
-        skip("no IPv6 here: addresses mapped into it are not tried");
+        skip("this host has no IPv6, so IPv4-mapped addresses are not tested");
         format!("0.0.0.0:{port}")
     };
     folders::configure(&cluster, 0, |config| {
@@ -387,7 +390,7 @@ struct Script {
 
 impl Daemon {
     fn start() -> Self {
-        let folder = tempfile::tempdir().expect("a temporary folder");
+        let folder = tempfile::tempdir().expect("a temporary directory");
         let script = Arc::new(Mutex::new(Script {
             status: running(&["127.0.0.1"], true),
             who: None,

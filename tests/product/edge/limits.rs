@@ -68,7 +68,7 @@ async fn a_connection_limit_above_the_open_file_limit_fails_at_startup() {
         .output();
     let ended = timeout(PATIENCE, started)
         .await
-        .expect("it ends")
+        .expect("it finishes")
         .expect("it ran");
     let said = String::from_utf8_lossy(&ended.stderr);
     assert!(!ended.status.success(), "{said}");
@@ -107,7 +107,7 @@ async fn requests_in_flight_per_principal_are_limited() {
     let slow = cluster.identity("uri:slow");
     let mut busy = Vec::new();
     for _ in 0..IN_FLIGHT_PER_PRINCIPAL {
-        let accepted = eventually("it is within its rate", PATIENCE, async || {
+        let accepted = eventually("the caller is within its rate limit", PATIENCE, async || {
             let (raw, answer) = begun(cluster, &slow, 30).await;
             if answer.starts_with("HTTP/1.1 100 ") {
                 Ok(raw)
@@ -124,7 +124,7 @@ async fn requests_in_flight_per_principal_are_limited() {
     assert!(answer.starts_with("HTTP/1.1 429 "), "{answer}");
     assert!(answer.to_lowercase().contains("retry-after: 1"), "{answer}");
     let quick = Setec::principal(cluster, "uri:quick");
-    eventually("others are unhurt", PATIENCE, async || {
+    eventually("other callers are unaffected", PATIENCE, async || {
         let answer = quick.json("get", json!({"Name": "size"})).await;
         match answer.status {
             404 => Ok(()),
@@ -136,7 +136,7 @@ async fn requests_in_flight_per_principal_are_limited() {
     let mut first = busy.remove(0);
     first.write("me\":\"size\"}").await;
     assert!(first.until("\r\n\r\n").await.starts_with("HTTP/1.1 404 "));
-    eventually("there is room again", PATIENCE, async || {
+    eventually("a slot is free again", PATIENCE, async || {
         let (_, answer) = begun(cluster, &slow, 30).await;
         if answer.starts_with("HTTP/1.1 100 ") {
             Ok(())
@@ -160,13 +160,15 @@ async fn requests_per_second_per_principal_are_limited() {
             break;
         }
     }
-    let refused = refused.expect("more than its rate is refused").expect(429);
+    let refused = refused
+        .expect("requests over the rate limit are rejected")
+        .expect(429);
     assert_eq!(refused.header("retry-after"), "1");
     assert!(
         refused.text().contains("too many requests from this caller"),
         "{refused:?}"
     );
-    eventually("it may come back", PATIENCE, async || {
+    eventually("the caller is accepted again", PATIENCE, async || {
         let answer = quick.json("get", json!({"Name": "size"})).await;
         match answer.status {
             404 => Ok(()),
@@ -191,7 +193,7 @@ async fn a_connection_over_the_limit_waits() {
     let mut waiting = Box::pin(RawConnection::open(cluster, 50));
     assert!(timeout(Duration::from_secs(1), &mut waiting).await.is_err());
     drop(open.pop());
-    waiting.await.expect("its turn comes");
+    waiting.await.expect("the waiting connection is accepted");
 }
 
 #[tokio::test]
@@ -253,7 +255,7 @@ async fn http_1_and_2_are_served() {
     let http = cluster.http(Some(&cluster.administrator()));
     let second = requests::setec(&http, cluster, 0, "list", json!({}))
         .await
-        .expect("an answer");
+        .expect("a response");
     assert_eq!(
         (second.version(), second.status().as_u16()),
         (Version::HTTP_2, 200)
@@ -286,7 +288,7 @@ async fn connections_per_source_are_limited() {
     assert!(RawConnection::open(cluster, 23).await.is_ok());
     assert!(cluster.client().list().await.is_ok());
     drop(open.pop());
-    eventually("a place is free", PATIENCE, async || {
+    eventually("a slot is free", PATIENCE, async || {
         RawConnection::open(cluster, 22)
             .await
             .map(drop)
@@ -372,7 +374,7 @@ async fn requests_in_flight_are_limited() {
     }
     let http = cluster.http(Some(&administrator));
     let refused = requests::setec(&http, cluster, 0, "list", json!({})).await;
-    let refused = refused.expect("an answer");
+    let refused = refused.expect("a response");
     assert!(refused.headers().contains_key("retry-after"), "{refused:?}");
     let (status, text) = requests::answer(Ok(refused)).await;
     assert_eq!(status, 503);
@@ -387,7 +389,7 @@ async fn requests_in_flight_are_limited() {
         let answer = raw.until("}").await;
         assert!(answer.starts_with("HTTP/1.1 200 "), "{answer}");
     }
-    eventually("there is room again", PATIENCE, async || {
+    eventually("a slot is free again", PATIENCE, async || {
         let answer = requests::setec(&http, cluster, 0, "list", json!({})).await;
         match requests::answer(answer).await {
             (status, _) if status == 200 => Ok(()),
@@ -405,13 +407,13 @@ async fn a_response_over_the_limit_is_not_to_be_retried() {
     let http = cluster.http(Some(&cluster.administrator()));
     let listed = async || {
         let answer = requests::setec(&http, cluster, 0, "list", json!({})).await;
-        answer.expect("an answer")
+        answer.expect("a response")
     };
     assert_eq!(listed().await.status(), 200);
     for number in 0..=BODY_BYTES / NAME_BYTES {
         let name = format!("{number:0NAME_BYTES$}");
         let put = requests::setec(&http, cluster, 0, "put", json!({"Name": name, "Value": "eA=="})).await;
-        assert_eq!(put.expect("an answer").status(), 200);
+        assert_eq!(put.expect("a response").status(), 200);
     }
     // The response can never fit, so it has no Retry-After.
     let refused = listed().await;
@@ -526,7 +528,7 @@ impl RawConnection {
             let mut bytes = vec![0; 4_096];
             let count = timeout(PATIENCE, self.0.read(&mut bytes))
                 .await
-                .expect("an answer in time");
+                .expect("a response in time");
             match count {
                 Ok(count) if count > 0 => text.push_str(&String::from_utf8_lossy(&bytes[..count])),
                 end => panic!("{end:?} after {text:?}"),
@@ -541,7 +543,7 @@ impl RawConnection {
         // The node may close without a TLS close_notify.
         let _ = timeout(PATIENCE, self.0.read_to_end(&mut bytes))
             .await
-            .expect("an end in time");
+            .expect("the connection closes in time");
         String::from_utf8_lossy(&bytes).into_owned()
     }
 }

@@ -58,7 +58,7 @@ async fn the_default_check_of_every_load_balancer_works() {
             let has_path = check.contains("/conclave/v1/health");
             let status = if has_path && node != leader { "202" } else { "200" };
             assert_eq!(answer.split(' ').nth(1), Some(status), "{who}: {answer}");
-            let (_, body) = answer.split_once("\r\n\r\n").expect("a whole answer");
+            let (_, body) = answer.split_once("\r\n\r\n").expect("a complete response");
             assert_eq!(body.is_empty(), check.starts_with("HEAD"), "{who}: {answer}");
         }
         // All other routes require a valid Host.
@@ -81,7 +81,7 @@ async fn the_default_check_of_every_load_balancer_works() {
     for node in [(leader + 1) % cluster.len(), (leader + 2) % cluster.len()] {
         cluster.kill(node).await;
     }
-    eventually("it is taken out", PATIENCE, async || {
+    eventually("the node is reported as unhealthy", PATIENCE, async || {
         let check = "GET /v1/sys/health?standbyok=true&standbycode=200 HTTP/1.0\r\n\r\n";
         let answer = raw::send(&cluster, leader, check).await;
         let is_taken_out = answer.split(' ').nth(1) == Some("474");

@@ -71,7 +71,7 @@ async fn members_are_added_replaced_and_removed() {
     let successor = replaced["id"].as_u64().expect("an id");
     assert!(successor > 4, "an id is never used twice");
     eventually(
-        "the successor has its predecessor's place",
+        "the new incarnation has replaced the old one",
         PATIENCE,
         async || {
             let listed = members(&cluster).await;
@@ -88,10 +88,14 @@ async fn members_are_added_replaced_and_removed() {
 
     // Remove the fourth node. This needs `--yes`, and works even if that node gets the request itself.
     let refused = run(&cluster, &["cluster", "remove", "node-4"]).await;
-    assert_eq!(refused.status.code(), Some(2), "nobody can be asked: {refused:?}");
+    assert_eq!(
+        refused.status.code(),
+        Some(2),
+        "there is no terminal for a confirmation: {refused:?}"
+    );
     done(run(&cluster, &["cluster", "remove", "node-4", "--yes"]).await);
     wait_for_voters(&cluster, &["node-1", "node-2", "node-3"]).await;
-    eventually("nobody knows the removed one", PATIENCE, async || {
+    eventually("the removed node is no longer a member", PATIENCE, async || {
         let unknown = run(&cluster, &["cluster", "remove", "node-4", "--yes"]).await;
         match unknown.status.code() {
             Some(3) => Ok(()),
@@ -99,7 +103,7 @@ async fn members_are_added_replaced_and_removed() {
         }
     })
     .await;
-    eventually("the removed one says so itself", PATIENCE, async || {
+    eventually("the removed node reports its removal", PATIENCE, async || {
         let health = cluster
             .client_of(3)
             .health()
@@ -121,9 +125,9 @@ async fn members_are_added_replaced_and_removed() {
 
     // No acknowledged write was lost, and the replicas agree.
     stop.store(true, Ordering::Relaxed);
-    let written = load.await.expect("the load ends");
+    let written = load.await.expect("the load finishes");
     // The number of writes depends on the host. The checks below are what matters.
-    assert!(written > 0, "no write went on");
+    assert!(written > 0, "no write succeeded");
     for node in 0..3 {
         eventually("the node has everything", PATIENCE, async || {
             match cluster
@@ -156,7 +160,7 @@ async fn members_are_added_replaced_and_removed() {
     } else {
         "node-1"
     };
-    eventually("the leader misses the one that is down", PATIENCE, async || {
+    eventually("the leader notices that the node is down", PATIENCE, async || {
         let listed = members(&cluster).await;
         let down = listed
             .iter()
@@ -225,7 +229,7 @@ async fn three_nodes_and_a_spare() -> TestCluster {
         cluster.spawn(node);
     }
     for node in 0..3 {
-        eventually("the three serve", PATIENCE, async || {
+        eventually("the three nodes are ready", PATIENCE, async || {
             match cluster.status(node).await {
                 Some(status) if status.leader_id.is_some() && !status.sealed => Ok(()),
                 other => Err(format!("{other:?}")),
@@ -241,7 +245,7 @@ async fn keep_writing(client: Client, stop: Arc<AtomicBool>) -> usize {
     let mut written = 0;
     while !stop.load(Ordering::Relaxed) {
         let name = format!("load/{written}");
-        client.put(&name, name.as_bytes()).await.expect("writes go on");
+        client.put(&name, name.as_bytes()).await.expect("writes continue");
         written += 1;
         tokio::time::sleep(Duration::from_millis(25)).await;
     }
@@ -254,7 +258,7 @@ async fn run(cluster: &TestCluster, arguments: &[&str]) -> Output {
     command.args(arguments).stdin(std::process::Stdio::null());
     tokio::time::timeout(2 * PATIENCE, command.output())
         .await
-        .expect("the command ends")
+        .expect("the command exits")
         .expect("the command starts")
 }
 
@@ -282,7 +286,7 @@ async fn members(cluster: &TestCluster) -> Vec<Value> {
 
 /// Polls a node's health, which may lag briefly, until it has one of these statuses.
 async fn wait_for_health(cluster: &TestCluster, node: usize, query: &str, wanted: &[&str]) {
-    eventually("its health says so", PATIENCE, async || {
+    eventually("the node has the expected health", PATIENCE, async || {
         let request = format!("GET /conclave/v1/health{query} HTTP/1.0\r\n\r\n");
         let answer = raw::send(cluster, node, &request).await;
         match answer.split(' ').nth(1) {

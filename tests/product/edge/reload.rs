@@ -65,12 +65,16 @@ async fn running_nodes_load_new_cas_and_drop_the_old_ones() {
     let clients = cluster.layout().client_authority().0;
     fs::write(clients, renewed.clients.certificate_pem()).expect("the client CA");
     reload(&mut cluster, &[0, 1], 3).await;
-    eventually("two nodes serve by the new certificates", PATIENCE, async || {
-        first
-            .put("a", b"between")
-            .await
-            .map_err(|error| error.to_string())
-    })
+    eventually(
+        "two nodes serve with the new certificates",
+        PATIENCE,
+        async || {
+            first
+                .put("a", b"between")
+                .await
+                .map_err(|error| error.to_string())
+        },
+    )
     .await;
     second.get("a", Some(2)).await.expect("the new version");
     for client in held.drain(..) {
@@ -80,7 +84,7 @@ async fn running_nodes_load_new_cas_and_drop_the_old_ones() {
 
     // The third node still has a certificate from the old CA, so it is isolated.
     let written = status(&first).await.expect("a status").applied_index;
-    let alone = eventually("the third is cut off", PATIENCE, async || {
+    let alone = eventually("the third node is isolated", PATIENCE, async || {
         let status = status(&third_by_old_client).await?;
         if status.staleness_ms.is_none_or(|ms| ms > 3_000) {
             Ok(status)
@@ -145,7 +149,7 @@ struct NewAuthorities {
 
 impl NewAuthorities {
     fn make(cluster: &TestCluster) -> Self {
-        let make = |kind| Authority::generate(kind, "dev", Validity::days(1)).expect("an authority");
+        let make = |kind| Authority::generate(kind, "dev", Validity::days(1)).expect("a CA");
         let (nodes, clients) = (make(AuthorityKind::Nodes), make(AuthorityKind::Clients));
         let path = |file: &str| cluster.path().join(file);
         let (authority, old_authority) = (path("new-ca.pem"), path("old-ca.pem"));
@@ -189,7 +193,7 @@ impl NewAuthorities {
 }
 
 fn replace(cluster: &TestCluster, node: usize, name: &str, issued: &Issued) {
-    let folder = cluster.node(node).config.parent().expect("the node's folder");
+    let folder = cluster.node(node).config.parent().expect("the node's directory");
     let path = |ending: &str| folder.join(format!("{name}.{ending}"));
     fs::remove_file(path("pem")).expect("the old certificate");
     fs::remove_file(path("key")).expect("the old key");

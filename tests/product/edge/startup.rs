@@ -117,7 +117,7 @@ async fn a_lone_first_node_reports_missing_peers_and_not_a_missing_key() {
     {
         Err(ClientError::Unavailable(reason)) => assert!(!reason.contains("sealed"), "{reason}"),
         Err(other) => panic!("{other}"),
-        Ok(_) => panic!("a node alone disclosed a value"),
+        Ok(_) => panic!("a node without a quorum returned a value"),
     }
 
     cluster.kill(0).await;
@@ -146,7 +146,7 @@ async fn a_disk_that_was_lost_twice_waits_for_the_operator_and_is_not_sealed() {
     serves_as(&cluster, lost, |state| state == HealthState::Follower).await;
     lose_disk(&mut cluster, lost).await;
     eventually(
-        "it is told that it may not join yet",
+        "the node reports that it cannot rejoin yet",
         PATIENCE,
         async || match cluster.status(lost).await {
             Some(Status {
@@ -180,7 +180,7 @@ async fn lose_disk(cluster: &mut TestCluster, node: usize) {
 }
 
 async fn serves_as(cluster: &TestCluster, node: usize, expected: impl Fn(HealthState) -> bool) {
-    eventually("it serves", PATIENCE, async || {
+    eventually("the node serves requests", PATIENCE, async || {
         let health = cluster.client_of(node).health().await;
         match health.map_err(|error| error.to_string())?.state {
             state if expected(state) => Ok(()),
@@ -197,7 +197,7 @@ async fn told(
     says_why: impl Fn(&Status) -> bool,
 ) -> (Status, SealStatus) {
     let client = cluster.client_of(0).with_timeout(Duration::from_secs(2));
-    eventually("its health tells what is missing", PATIENCE, async || {
+    eventually("the node's health says what is missing", PATIENCE, async || {
         let text = |error: ClientError| error.to_string();
         let state = client.health().await.map_err(text)?.state;
         let status = client.status().await.map_err(text)?;

@@ -31,7 +31,7 @@ async fn a_node_serves_and_stops_while_its_log_is_blocked() {
     cluster.wait_until_serving().await;
     let client = cluster.client();
     let more_is_dropped = async |than: f64| {
-        eventually("more is logged than anybody keeps", 2 * PATIENCE, async || {
+        eventually("log lines are dropped", 2 * PATIENCE, async || {
             for _ in 0..50 {
                 client
                     .put("name", b"value")
@@ -55,9 +55,11 @@ async fn a_node_serves_and_stops_while_its_log_is_blocked() {
                 return told;
             }
         }
-        panic!("it ended");
+        panic!("it exited");
     };
-    let told = timeout(PATIENCE, told).await.expect("it says what is lost");
+    let told = timeout(PATIENCE, told)
+        .await
+        .expect("the node reports the dropped lines");
     assert!(told >= dropped, "{told}, not {dropped}");
 
     more_is_dropped(told).await;

@@ -87,7 +87,7 @@ async fn the_state_machine_version_of_each_member_is_shown() {
     let expected: Vec<_> = (0..3)
         .map(|node| (cluster.node(node).name.clone(), (node != down).then_some(newest)))
         .collect();
-    eventually("the members answer", PATIENCE, async || {
+    eventually("the members respond", PATIENCE, async || {
         let versions = client
             .cluster_versions()
             .await

@@ -16,7 +16,7 @@ async fn join_while_behind(
     machine: &Machine,
 ) -> Answer {
     let behind = tailnet.at(node);
-    let joining = eventually("the node answers", PATIENCE, async || {
+    let joining = eventually("the node responds", PATIENCE, async || {
         let answer = behind.join(key, machine).await;
         if answer.status == 503 {
             Err(answer.text())

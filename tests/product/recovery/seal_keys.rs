@@ -38,7 +38,7 @@ async fn a_backup_from_before_a_rekey_needs_the_previous_key() {
     let later = json_of(&cluster, &["backup", &file(&cluster, "later")]);
     assert_eq!(later["seal_key_id"], new_id);
     let configured = cluster.layout().seal_key();
-    fs::rename(&configured, &old_key).expect("the old key is put away");
+    fs::rename(&configured, &old_key).expect("the old key is saved");
     fs::rename(&new_key, &configured).expect("the new key is installed");
 
     lose_node(&mut cluster).await;

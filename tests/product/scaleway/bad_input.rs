@@ -186,7 +186,10 @@ async fn bodies(scaleway: &Scaleway, secret: &Value) {
 
 /// Sends only part of a request body.
 async fn half_sent(cluster: &TestCluster, scaleway: &Scaleway) {
-    let request = scaleway.request("POST", "secrets").build().expect("it is one");
+    let request = scaleway
+        .request("POST", "secrets")
+        .build()
+        .expect("a valid request");
     let key = request.headers()["x-auth-token"].to_str().expect("a text");
     let begun = format!(
         "POST {} HTTP/1.1\r\nhost: 127.0.0.1\r\nx-auth-token: {key}\r\ncontent-length: 99\r\nconnection: close\r\n\r\n\
@@ -328,7 +331,7 @@ async fn a_sealed_node_responds_503_to_every_key() {
     let nobody = scaleway.with("11111111-1111-4111-8111-111111111111");
     for caller in [scaleway, &nobody] {
         let path = format!("secrets?project_id={}", caller.project_id);
-        eventually("the node answers", PATIENCE, async || {
+        eventually("the node responds", PATIENCE, async || {
             let request = caller.request("GET", &path);
             let response = request.send().await.map_err(|error| error.to_string())?;
             assert_eq!(response.status().as_u16(), 503);

@@ -15,7 +15,7 @@ use std::{env, fs, path::PathBuf, process::Command};
 async fn unmodified_sdks_work_at_every_node() {
     let sdks = tokio::task::spawn_blocking(Sdk::all_here)
         .await
-        .expect("the task ends");
+        .expect("the task finishes");
     let mut cluster = TestCluster::builder().nodes(3).start().await;
     let access = cluster.scaleway().await;
     cluster.client().put("kept", b"kept").await.expect("a put");
@@ -52,7 +52,7 @@ async fn programs_that_use_the_sdks_work() {
     let provider = Sdk {
         name: "external-secrets",
         program: GoModule::find("external-secrets", "External Secrets")
-            .expect("Go is there")
+            .expect("Go is installed")
             .compile_tests("external-secrets-scaleway", &["./scaleway"]),
         script: None,
     };
@@ -107,7 +107,7 @@ impl Sdk {
     /// the node's errors; the others run everything.
     async fn check(&self, cluster: &TestCluster, node: usize, access: &ScalewayAccess, stage: &str) {
         let home = cluster.path().join("home-of-sdks");
-        fs::create_dir_all(&home).expect("a folder");
+        fs::create_dir_all(&home).expect("a directory");
         let configuration = home.join("empty.yaml");
         fs::write(&configuration, "").expect("a file");
         let mut program = Command::new(&self.program);

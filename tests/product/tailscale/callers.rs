@@ -46,7 +46,7 @@ const API_REQUESTS: [ApiRequest; 5] = [
     ApiRequest {
         api: "scaleway",
         ask: |http, key, name| {
-            let (folder, name) = name.split_once('/').expect("a folder");
+            let (folder, name) = name.split_once('/').expect("a directory");
             let path = "/secret-manager/v1beta1/regions/fr-par/secrets-by-path/versions/latest/access";
             let path = format!("{path}?secret_path=/{folder}&secret_name={name}");
             http.bare(Method::GET, &path).header("X-Auth-Token", key)
@@ -164,7 +164,7 @@ async fn recorded(cluster: &TestCluster, principal: &str) {
             record.principal.as_deref() == Some(principal) && record.api.as_deref() == Some(api)
         };
         let of = records.iter().filter(is_its).count();
-        assert!(of > 0, "nothing of {principal} by {api}");
+        assert!(of > 0, "no audit entry of {principal} through {api}");
     }
 }
 
@@ -202,7 +202,7 @@ async fn deleted(cluster: &TestCluster, tailnet: &Tailnet, reader: &Tailnet) {
         }
     }
     for node in 0..cluster.len() {
-        eventually("a poll is refused", PATIENCE, async || {
+        eventually("a poll is rejected", PATIENCE, async || {
             // Use the time at which the poll is sent, so that a slow response cannot fail the test.
             let sent_after = deleted.elapsed();
             match poll(node).await.status {

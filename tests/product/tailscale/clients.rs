@@ -11,7 +11,7 @@ async fn the_unmodified_client_works_at_every_node() {
         let module = GoModule::find("tailscale-go", "Tailscale's client for Go")?;
         Some(module.compile_tests("tailscale-go", &[]))
     });
-    let Some(program) = compiled.await.expect("the task ends") else {
+    let Some(program) = compiled.await.expect("the task finishes") else {
         return;
     };
     let mut cluster = TestCluster::builder().nodes(3).start().await;

@@ -86,7 +86,7 @@ async fn keys_expire_and_free_their_slots() {
         refused(&tailnet.get(gone).await, 404, "");
     }
     let shown = tailnet.get(&path(&used)).await.expect(200).json();
-    assert_eq!(shown["invalid"], true, "it was made for 90 days");
+    assert_eq!(shown["invalid"], true, "the key is valid for 90 days");
     // The key's device can still be found by the key.
     let delete = ["--json", "keys", "delete", id(&brief), "--with-devices"];
     let answer: Value = serde_json::from_str(&cluster.succeed(&delete)).expect("JSON");

@@ -34,9 +34,9 @@ pub async fn assert_no_secret_leaked(cluster: &mut TestCluster, tailnet: &Tailne
     }
     let records = requests::audit(cluster).await;
     let records = serde_json::to_vec(&records).expect("JSON");
-    assert_eq!(search.look_at(&records), BTreeSet::new(), "the audit");
+    assert_eq!(search.look_at(&records), BTreeSet::new(), "the audit log");
 
-    let scratch = tempfile::tempdir().expect("a temporary folder");
+    let scratch = tempfile::tempdir().expect("a temporary directory");
     for (node, copied) in copies_of_disks(cluster, scratch.path()).await.iter().enumerate() {
         let found = search.through(copied);
         assert_eq!(found.marks, BTreeMap::new(), "node {node} leaks");

@@ -134,7 +134,7 @@ impl Follower {
         request: RequestBuilder,
         end: (&'static str, String, &'static str),
     ) -> Self {
-        let stream = request.send().await.expect("an answer");
+        let stream = request.send().await.expect("a response");
         assert_eq!(stream.status(), 200, "{who}: {:?}", stream.text().await);
         let told = String::new();
         Self {
@@ -149,15 +149,15 @@ impl Follower {
     async fn ends_before(mut self, secret: &str) {
         self.read_until(r#""reason":"denied""#).await;
         let rest = timeout(PATIENCE, self.stream.text()).await;
-        let told = self.told + &rest.expect("it ends").expect("a text");
+        let told = self.told + &rest.expect("it finishes").expect("a text");
         assert!(!told.contains(secret), "{}: {told}", self.who);
     }
 
     async fn read_until(&mut self, text: &str) {
         while !self.told.contains(text) {
             let part = timeout(PATIENCE, self.stream.chunk()).await;
-            let part = part.expect("something is told").expect("a part");
-            let part = part.unwrap_or_else(|| panic!("{} ends without {text}: {}", self.who, self.told));
+            let part = part.expect("an event is sent").expect("a part");
+            let part = part.unwrap_or_else(|| panic!("{} closed without {text}: {}", self.who, self.told));
             self.told.push_str(&String::from_utf8_lossy(&part));
         }
     }

@@ -39,7 +39,10 @@ async fn start(nodes: usize) -> (TestCluster, Vault, Authority, Identity) {
 
     let ours = authority("workloads");
     let web = issue(&cluster, "web", &ours, |_| {});
-    assert!(cannot_connect(&cluster, &web).await, "nobody speaks for it yet");
+    assert!(
+        cannot_connect(&cluster, &web).await,
+        "no role matches the certificate yet"
+    );
     role(
         &root,
         "web",
@@ -273,13 +276,17 @@ async fn a_revoked_certificate_cannot_log_in() {
     let file = stolen.certificate.to_str().expect("a path in UTF-8");
     cluster.succeed(&["pki", "revoke", file]);
     for node in 0..3 {
-        eventually("it is refused on an open connection", PATIENCE, async || {
-            let login = by_stolen.at(node).bare(Method::POST, "/v1/auth/cert/login");
-            match login.send().await.map(|answer| answer.status().as_u16()) {
-                Ok(200) => Err("it still logs in".to_owned()),
-                _ => Ok(()),
-            }
-        })
+        eventually(
+            "the certificate is rejected on an open connection",
+            PATIENCE,
+            async || {
+                let login = by_stolen.at(node).bare(Method::POST, "/v1/auth/cert/login");
+                match login.send().await.map(|answer| answer.status().as_u16()) {
+                    Ok(200) => Err("it still logs in".to_owned()),
+                    _ => Ok(()),
+                }
+            },
+        )
         .await;
     }
     assert!(cannot_connect(cluster, &stolen).await);
@@ -446,7 +453,7 @@ fn issue(
 
 fn identity(cluster: &TestCluster, name: &str, certificate: &str, key: &KeyPair) -> Identity {
     let folder = tempfile::Builder::new().prefix(name).tempdir_in(cluster.path());
-    let folder = folder.expect("a folder").keep();
+    let folder = folder.expect("a directory").keep();
     let identity = Identity {
         certificate: folder.join("certificate.pem"),
         key: folder.join("key.pem"),
@@ -483,7 +490,7 @@ fn replace(cluster: &TestCluster, node: usize, key: &str, other: &str) {
         false => line,
     });
     let changed: String = lines.flat_map(|line| [line, "\n"]).collect();
-    assert_ne!(changed, config, "{key} is not there");
+    assert_ne!(changed, config, "{key} is missing");
     fs::write(path, changed).expect("a configuration");
 }
 

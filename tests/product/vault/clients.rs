@@ -16,7 +16,7 @@ use std::{
 async fn unmodified_clients_work_at_every_node() {
     let clients = tokio::task::spawn_blocking(Client::all_here)
         .await
-        .expect("the task ends");
+        .expect("the task finishes");
     let mut cluster = TestCluster::builder().nodes(3).start().await;
     for client in &clients {
         for node in 0..cluster.len() {
@@ -65,7 +65,7 @@ async fn the_vault_cli_works() {
         Command::new(conclave_testkit::repository().join("scripts/install-vault-server")).output();
     let program = match installed {
         Ok(output) if output.status.success() => String::from_utf8(output.stdout).expect("a path"),
-        _ => return skip("the command vault: it could not be installed (scripts/install-vault-server)"),
+        _ => return skip("the Vault CLI could not be installed (scripts/install-vault-server)"),
     };
     let cluster = TestCluster::builder().nodes(3).sealed_by_shares().launch();
     for script in ["try_operator.py", "try_vault.py"] {

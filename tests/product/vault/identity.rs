@@ -36,7 +36,7 @@ async fn log_in(vault: &Vault, name: &str) -> (Vault, String) {
 fn text(value: &Value) -> String {
     value
         .as_str()
-        .unwrap_or_else(|| panic!("{value} is no text"))
+        .unwrap_or_else(|| panic!("{value} is not a string"))
         .to_owned()
 }
 
@@ -254,7 +254,7 @@ async fn logins_set_the_members_of_an_external_group() {
 
 /// `make test TEST="--test product vault::identity::ten_thousand -- --ignored --nocapture"`
 #[tokio::test]
-#[ignore = "half a minute: ten thousand people"]
+#[ignore = "takes half a minute: ten thousand entities"]
 async fn ten_thousand_entities_slow_down_neither_logins_nor_group_reads() {
     const AT_ONCE: usize = 96;
     let cluster = TestCluster::builder().nodes(3).start().await;
@@ -288,7 +288,9 @@ async fn ten_thousand_entities_slow_down_neither_logins_nor_group_reads() {
     });
     made.buffer_unordered(AT_ONCE).collect::<()>().await;
     let after = measure().await;
-    println!("a login, and a look at an external group: {before:?} beside nobody, {after:?} beside 10,000");
+    println!(
+        "a login and a read of an external group: {before:?} with no other entities, {after:?} with 10,000"
+    );
     assert!(after.0 < 3 * before.0 && after.1 < Duration::from_secs(2));
 }
 

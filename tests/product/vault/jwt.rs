@@ -257,7 +257,7 @@ async fn a_hanging_or_faulty_provider_does_not_affect_other_requests() {
         assert_eq!(root.at(node).fields("app").await.0, json!({"a": "b"}));
     }
     for status in storm {
-        let status = status.await.expect("an answer");
+        let status = status.await.expect("a response");
         assert!(matches!(status, 502 | 429), "{status}");
     }
 }
@@ -345,7 +345,7 @@ impl Issuer {
                 assert_eq!(begun["redirect_uri"], said["redirect_uri"]);
                 tokens(begun.get("nonce"))
             }
-            path => panic!("{path} is asked for"),
+            path => panic!("{path} is requested"),
         }
     }
 

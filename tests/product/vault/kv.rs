@@ -31,7 +31,7 @@ async fn a_version_1_mount_is_upgraded_to_version_2() {
         .lines()
         .map(|record| serde_json::from_str::<Value>(record).expect("JSON"));
     let record = records.find(|record| record["secret"] == "app/api" && record["store"].is_string());
-    let record = record.expect("a record that names its store");
+    let record = record.expect("an audit entry that names its mount");
     let store = record["store"].as_str().expect("a text");
     let found = |arguments: &[&str]| {
         let list = ["--json", "audit", "list", "--secret", "app/api"];

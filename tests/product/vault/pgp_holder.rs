@@ -34,7 +34,7 @@ impl PgpHolder {
             .key_type(KeyType::X25519)
             .can_encrypt(EncryptionCaps::All)
             .build()
-            .expect("a part to encrypt for");
+            .expect("a subkey for encryption");
         let wanted = SecretKeyParamsBuilder::default()
             .key_type(KeyType::Ed25519Legacy)
             .can_certify(true)
@@ -53,7 +53,7 @@ impl PgpHolder {
 
     /// A holder with GnuPG's default key type. Returns `None` if GnuPG is not installed.
     pub fn with_gpg(name: &str) -> Option<Self> {
-        let home = tempfile::tempdir().expect("a folder");
+        let home = tempfile::tempdir().expect("a directory");
         Command::new("gpg").arg("--version").output().ok()?;
         gpg(&home, &["--quick-gen-key", name, "default", "default"]);
         let listed = gpg(&home, &["--with-colons", "--list-keys"]).stdout;
@@ -75,7 +75,7 @@ impl PgpHolder {
                 let message = Message::from_bytes(&encrypted[..]).expect("a message");
                 let message = message.decrypt(&Password::empty(), key);
                 message
-                    .expect("it is for this key")
+                    .expect("the message is encrypted to this key")
                     .as_data_vec()
                     .expect("its text")
             }

@@ -63,7 +63,7 @@ async fn delete_version_after_hides_a_version_until_it_is_undeleted() {
         .await
         .expect(204);
     vault.put("brief", json!({"a": "b"})).await;
-    let gone: Value = eventually("the version's time is over", PATIENCE, async || {
+    let gone: Value = eventually("the version has expired", PATIENCE, async || {
         let answer = vault.get("secret/data/brief").await;
         if answer.status == 404 {
             Ok(answer.json())

@@ -109,7 +109,7 @@ async fn initialised_once(cluster: &TestCluster, stranger: &Vault) -> (Vec<Strin
     let mut people = ["ann", "ben", "cem", "dag", "eve"].map(PgpHolder::new);
     match PgpHolder::with_gpg("ann") {
         Some(ann) => people[0] = ann,
-        None => skip("what gpg reads: it is not installed"),
+        None => skip("GnuPG is not installed, so decryption with gpg is not tested"),
     }
     let wanted = json!({
         "secret_shares": 5,
@@ -120,7 +120,7 @@ async fn initialised_once(cluster: &TestCluster, stranger: &Vault) -> (Vec<Strin
     });
     let nodes = [stranger.at(0), stranger.at(1)];
     let mut given_out = Vec::new();
-    eventually("both have answered", PATIENCE, async || {
+    eventually("both nodes have responded", PATIENCE, async || {
         let [first, second] = &nodes;
         let asked = (
             ask(first, "sys/init", wanted.clone()),
@@ -221,7 +221,7 @@ async fn a_node_unseals_with_three_keys(node: &Vault, keys: &[String]) {
 async fn guessing_does_not_block_valid_unseal_keys(root: &Vault, keys: &[String]) {
     root.post("sys/seal", json!({})).await.expect(204);
     let guess = json!({"key": "07".repeat(33)});
-    eventually("the guesser is told to wait", PATIENCE, async || {
+    eventually("the guesser is rate-limited", PATIENCE, async || {
         let answer = ask(root, "sys/unseal", guess.clone()).await;
         match (answer.status, answer.header("retry-after")) {
             (429, after) if !after.is_empty() => Ok(()),

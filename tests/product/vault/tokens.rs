@@ -437,7 +437,7 @@ async fn invalid_token_requests_are_rejected_with_the_reason() {
 
 /// `make test TEST="--test product vault::tokens::a_hundred_thousand -- --ignored --nocapture"`
 #[tokio::test]
-#[ignore = "a minute or more: a hundred thousand tokens"]
+#[ignore = "takes a minute or more: a hundred thousand tokens"]
 async fn a_hundred_thousand_child_tokens_are_revoked_within_ten_milliseconds() {
     const AT_ONCE: usize = 96;
     let cluster = TestCluster::builder().nodes(3).start().await;

@@ -214,7 +214,7 @@ async fn password_guesses_do_not_block_other_callers() {
         async move { log_in(guesser, &format!("guess{number}"), "wrong").await }
     };
     let mut guesses: FuturesUnordered<_> = (0..100).map(guess).collect();
-    guesses.next().await.expect("an answer");
+    guesses.next().await.expect("a response");
     let reads = async {
         for _ in 0..20 {
             // A request that is held up beyond the node's request timeout fails.

@@ -25,7 +25,7 @@ async fn unwrap(anybody: &Vault, token: &str) -> Answer {
 }
 
 fn text(value: &Value) -> &str {
-    value.as_str().unwrap_or_else(|| panic!("no text: {value}"))
+    value.as_str().unwrap_or_else(|| panic!("not a string: {value}"))
 }
 
 #[tokio::test]
@@ -131,7 +131,7 @@ async fn a_wrapped_response_is_unwrapped_once() {
     for (first, token) in taken.iter().zip(&waiting) {
         let second = unwrap_at(&root, left[0], token).await;
         match first.status {
-            200 => assert_eq!(second.status, 400, "given out twice"),
+            200 => assert_eq!(second.status, 400, "unwrapped twice"),
             // The first attempt's outcome is unknown.
             503 => assert!([200, 400].contains(&second.status), "{}", second.text()),
             status => panic!("{status}: {}", first.text()),
@@ -226,7 +226,7 @@ async fn wrapping_limits_and_exceptions_apply() {
         let refused = send(request.body(data.to_string())).await.expect(400);
         assert!(refused.text().contains(said), "{}", refused.text());
     }
-    assert_eq!(root.fields("a").await.1, 1, "nothing was half done");
+    assert_eq!(root.fields("a").await.1, 1, "nothing was partly applied");
 
     // Errors, empty responses and unauthenticated status responses are not wrapped.
     let open = root

@@ -58,7 +58,7 @@ async fn wrong_types_are_rejected_in_every_field_and_change_nothing() {
     assert_eq!(
         seen(&vault, paths).await,
         before,
-        "something was written all the same"
+        "a rejected request changed something"
     );
 }
 

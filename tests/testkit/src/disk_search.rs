@@ -94,7 +94,7 @@ impl Search {
             let bytes = fs::read(&path).expect("a file");
             found.files += 1;
             found.bytes += bytes.len() as u64;
-            let relative = path.strip_prefix(folder).expect("below the folder");
+            let relative = path.strip_prefix(folder).expect("the file is in the directory");
             let name = relative.to_string_lossy();
             note(
                 &mut found,
@@ -176,7 +176,7 @@ pub fn encodings_of(mark: &str) -> Vec<Needle> {
 
 fn files(folder: &Path) -> Vec<PathBuf> {
     let mut all = Vec::new();
-    for entry in fs::read_dir(folder).expect("a folder") {
+    for entry in fs::read_dir(folder).expect("a directory") {
         let entry = entry.expect("an entry");
         if entry.file_type().expect("a type").is_dir() {
             all.extend(files(&entry.path()));
@@ -193,7 +193,7 @@ pub fn databases(folder: &Path) -> Vec<PathBuf> {
         .filter(|path| path.file_name().is_some_and(|name| name == "CURRENT"))
         // The Raft log has a CURRENT file too, but is not a RocksDB database.
         .filter(|path| fs::read(path).is_ok_and(|text| text.starts_with(b"MANIFEST")))
-        .map(|path| path.parent().expect("a file lies in a folder").to_owned())
+        .map(|path| path.parent().expect("a file has a parent directory").to_owned())
         .collect()
 }
 

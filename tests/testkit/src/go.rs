@@ -18,7 +18,7 @@ impl GoModule {
     /// returns `None`.
     pub fn find(name: &str, what: &str) -> Option<Self> {
         let folder = crate::repository().join("tests/interop").join(name);
-        let module = fs::read_to_string(folder.join("go.mod")).expect("the module is there");
+        let module = fs::read_to_string(folder.join("go.mod")).expect("the module exists");
         // An older Go would download the required toolchain, and there may be no network.
         let wanted = version_in(
             module
@@ -30,8 +30,11 @@ impl GoModule {
         let needs = format!("{what}: it needs Go {}", written(wanted));
         match installed_version() {
             Some(version) if version >= wanted => return Some(Self(folder)),
-            Some(version) => skip(&format!("{needs} or later, here is {}", written(version))),
-            None => skip(&format!("{needs} or later, here is none")),
+            Some(version) => skip(&format!(
+                "{needs} or later, but {} is installed",
+                written(version)
+            )),
+            None => skip(&format!("{needs} or later, but Go is not installed")),
         }
         None
     }
@@ -59,7 +62,7 @@ impl GoModule {
         }
         tokio::task::spawn_blocking(move || command.output())
             .await
-            .expect("the task ends")
+            .expect("the task finishes")
             .expect("go runs")
     }
 }

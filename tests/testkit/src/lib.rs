@@ -188,14 +188,14 @@ impl Builder {
         let directory = tempfile::Builder::new()
             .prefix("conclave-test-")
             .tempdir()
-            .expect("a temporary folder");
-        let folder = Folder::open(directory.path()).expect("a new folder");
+            .expect("a temporary directory");
+        let folder = Folder::open(directory.path()).expect("a new directory");
         let ports = Ports::choose(PortChoice::Free, self.options.nodes).expect("free ports");
         let layout = Layout::make(&folder, &ports, &self.options).expect("the files of a cluster");
         let mut file = OpenOptions::new()
             .append(true)
             .open(layout.grants())
-            .expect("the grants are there");
+            .expect("the grants file exists");
         file.write_all(self.grants.as_bytes())
             .expect("grants are written");
         let network = self.cuttable.then(|| Network::between(&layout));
@@ -207,7 +207,7 @@ impl Builder {
                 let own = layout
                     .config
                     .parent()
-                    .expect("a configuration lies in the node's folder");
+                    .expect("the configuration is in the node's directory");
                 let faults = self.faults.then(|| FaultLayer::new(own));
                 let environment = self
                     .environment
@@ -316,7 +316,7 @@ impl TestCluster {
         let mut process = self.nodes[node].process.take().expect("the node runs");
         tokio::time::timeout(PATIENCE, process.wait())
             .await
-            .expect("the node ends")
+            .expect("the node exits")
             .0
     }
 
@@ -332,7 +332,7 @@ impl TestCluster {
     /// Starts a stopped node and returns immediately.
     pub fn spawn(&mut self, node: usize) {
         let node = &mut self.nodes[node];
-        assert!(node.process.is_none(), "{} runs already", node.layout.name);
+        assert!(node.process.is_none(), "{} is already running", node.layout.name);
         let process = NodeProcess::start(Path::new(*PROGRAM), &node.layout, node.environment.clone());
         node.process = Some(process.expect("the node starts"));
     }
@@ -341,7 +341,7 @@ impl TestCluster {
     pub async fn restart(&mut self, node: usize) {
         self.spawn(node);
         let client = self.client_of(node);
-        eventually("the node serves again", PATIENCE, async || {
+        eventually("the node is ready again", PATIENCE, async || {
             let status = client.status().await.map_err(|error| error.to_string())?;
             if status.leader_id.is_some() && !status.sealed && status.waits_for.is_none() {
                 Ok(())
@@ -393,7 +393,7 @@ impl TestCluster {
     pub fn path(&self) -> &Path {
         self.folder
             .as_ref()
-            .expect("the folder is there until the end")
+            .expect("the directory exists until the cluster is dropped")
             .path()
     }
 
@@ -438,7 +438,9 @@ impl TestCluster {
     /// A full-access and a read-only key for the Scaleway API. The cluster must be ready. Every call returns
     /// the same keys.
     pub async fn scaleway(&self) -> ScalewayAccess {
-        ScalewayAccess::of(&self.layout).await.expect("the keys are made")
+        ScalewayAccess::of(&self.layout)
+            .await
+            .expect("the keys are created")
     }
 
     /// The administrator's client, which uses all nodes.
@@ -529,12 +531,14 @@ impl TestCluster {
     /// after the first start.
     pub async fn keeps_audit_bytes(&self, limit_bytes: u64) {
         for node in 0..self.len() {
-            eventually("the audit's limit is known", PATIENCE, async || {
-                match self.status(node).await {
+            eventually(
+                "the audit log's limit takes effect",
+                PATIENCE,
+                async || match self.status(node).await {
                     Some(status) if status.audit_limit_bytes == limit_bytes => Ok(()),
                     other => Err(format!("{other:?}")),
-                }
-            })
+                },
+            )
             .await;
         }
     }
@@ -609,7 +613,7 @@ impl TestCluster {
         eventually("all nodes have the same state", PATIENCE, async || {
             let mut seen = Vec::new();
             for node in (0..self.len()).filter(|node| self.nodes[*node].process.is_some()) {
-                let status = self.status(node).await.ok_or("a node does not answer")?;
+                let status = self.status(node).await.ok_or("a node does not respond")?;
                 seen.push((
                     status.applied_index,
                     status.state_digest_index,
@@ -632,10 +636,10 @@ impl TestCluster {
         let running: Vec<usize> = (0..self.len())
             .filter(|node| self.nodes[*node].process.is_some())
             .collect();
-        let from = eventually("all running nodes answer", PATIENCE, async || {
+        let from = eventually("all running nodes respond", PATIENCE, async || {
             let mut from = 0;
             for node in &running {
-                let status = self.status(*node).await.ok_or("a node does not answer")?;
+                let status = self.status(*node).await.ok_or("a node does not respond")?;
                 from = from.max(status.committed_index.unwrap_or(0));
             }
             Ok(from)
@@ -643,12 +647,12 @@ impl TestCluster {
         .await;
         let mut puts = 0;
         eventually(
-            "all nodes kept a digest at the same index",
+            "all nodes have a digest at the same index",
             PATIENCE,
             async || {
                 let mut seen = Vec::new();
                 for node in &running {
-                    let status = self.status(*node).await.ok_or("a node does not answer")?;
+                    let status = self.status(*node).await.ok_or("a node does not respond")?;
                     seen.push((status.state_digest_index, status.state_digest));
                 }
                 if seen
@@ -732,7 +736,9 @@ pub async fn eventually<T>(
     loop {
         match condition().await {
             Ok(value) => return value,
-            Err(reason) if Instant::now() >= deadline => panic!("not within {time:?}: {what}: {reason}"),
+            Err(reason) if Instant::now() >= deadline => {
+                panic!("timed out after {time:?} waiting until {what}: {reason}")
+            }
             Err(_) => tokio::time::sleep(Duration::from_millis(20)).await,
         }
     }

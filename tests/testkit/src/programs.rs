@@ -15,7 +15,7 @@ pub fn interop(path: &str) -> PathBuf {
 /// Runs a program and asserts that it succeeds.
 pub async fn run(what: &str, mut program: Command) {
     let output = tokio::task::spawn_blocking(move || program.output()).await;
-    succeeded(what, &output.expect("the task ends").expect("it runs"));
+    succeeded(what, &output.expect("the task finishes").expect("it runs"));
 }
 
 /// Asserts that a program succeeded, and returns its standard output.

@@ -27,6 +27,6 @@ pub async fn send(cluster: &TestCluster, node: usize, request: &str) -> String {
         stream.read_to_end(&mut answer).await?;
         Ok::<_, io::Error>(String::from_utf8_lossy(&answer).into_owned())
     };
-    let answer = timeout(PATIENCE, exchange).await.expect("an answer in time");
-    answer.expect("an answer")
+    let answer = timeout(PATIENCE, exchange).await.expect("a response in time");
+    answer.expect("a response")
 }

@@ -25,7 +25,7 @@ pub async fn setec(
 
 /// A response's status and body.
 pub async fn answer(response: reqwest::Result<Response>) -> (StatusCode, String) {
-    let response = response.expect("an answer");
+    let response = response.expect("a response");
     (response.status(), response.text().await.expect("a body"))
 }
 
@@ -54,7 +54,7 @@ pub async fn metrics(cluster: &TestCluster, node: usize) -> String {
         .get(format!("http://127.0.0.1:{port}/metrics"))
         .send()
         .await;
-    answer.expect("an answer").text().await.expect("a body")
+    answer.expect("a response").text().await.expect("a body")
 }
 
 /// The sum of a metric over all its labels.
@@ -84,7 +84,10 @@ pub async fn audit(cluster: &TestCluster) -> Vec<AuditEntry> {
         ..AuditListRequest::default()
     };
     loop {
-        let page = client.audit_list(&request).await.expect("a page of records");
+        let page = client
+            .audit_list(&request)
+            .await
+            .expect("a page of audit entries");
         records.extend(page.records);
         match page.next {
             Some(next) => request.cursor = Some(next),
@@ -95,7 +98,7 @@ pub async fn audit(cluster: &TestCluster) -> Vec<AuditEntry> {
 
 /// Waits until a node has logged this text. Logging is asynchronous, so it may follow the response.
 pub async fn logs(cluster: &TestCluster, node: usize, text: &str) {
-    eventually("the log says so", PATIENCE, async || {
+    eventually("the log has the message", PATIENCE, async || {
         let log = log(cluster, node);
         if log.contains(text) {
             Ok(())

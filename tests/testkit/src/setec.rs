@@ -140,9 +140,9 @@ impl Answer {
 
 /// Sends a request and reads the whole response.
 pub async fn send(request: RequestBuilder) -> Answer {
-    let response = request.send().await.expect("the node answers");
+    let response = request.send().await.expect("the node responds");
     let (status, headers) = (response.status().as_u16(), response.headers().clone());
-    let body = response.bytes().await.expect("the answer is whole").to_vec();
+    let body = response.bytes().await.expect("a complete response").to_vec();
     Answer {
         status,
         headers,

@@ -115,9 +115,9 @@ async fn assert_expires(scaleway: &Scaleway, action: &str, status: &str) {
     let made = scaleway.add(id(&secret), b"x").await;
     let expires_at = &made["ephemeral_properties"]["expires_at"];
     let path = format!("{}/1", versions_of(&secret));
-    eventually("the version's time is over", PATIENCE, async || {
+    eventually("the version has expired", PATIENCE, async || {
         match scaleway.get(&format!("{path}/access")).await {
-            answer if answer.status == 200 => Err("it is still there".to_owned()),
+            answer if answer.status == 200 => Err("it still exists".to_owned()),
             answer => Ok(answer),
         }
     })
@@ -208,7 +208,7 @@ async fn a_single_access_version_is_returned_once_during_a_failover() {
         match won {
             0 => assert!([200, 412].contains(&late.status), "{}", late.text()),
             1 => assert_eq!(late.status, 412, "{}", late.text()),
-            won => panic!("{won} got it"),
+            won => panic!("{won} readers got the value"),
         }
         scaleway.at(others[1]).get(&path).await.expect(412);
     }

@@ -154,7 +154,7 @@ async fn the_vault_audit_format_parses_with_openbao_structures() {
     let text = lines.join("\n");
     let new_accessor = login["auth"]["accessor"].as_str().expect("an accessor");
     for secret in [app.token(), &accessor, new_accessor, "hunter2", "hunter3"] {
-        assert!(!text.contains(secret), "{secret} stands there in clear");
+        assert!(!text.contains(secret), "{secret} appears in plaintext");
     }
 
     // A token's requests can be found by its hashed accessor.
@@ -227,8 +227,8 @@ async fn followed(cluster: &TestCluster, last: &str) -> Vec<String> {
     let is_last = |line: &String| line.contains(last) && line.contains(r#""type":"response""#);
     while !lines.last().is_some_and(is_last) {
         let line = timeout(PATIENCE, output.next_line()).await;
-        let line = line.expect("it goes on").expect("text");
-        lines.push(line.expect("it does not end by itself"));
+        let line = line.expect("it continues").expect("text");
+        lines.push(line.expect("it does not exit on its own"));
     }
     lines
 }
