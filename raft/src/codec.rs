@@ -39,7 +39,7 @@ pub enum CodecError {
     #[error("malformed record: {0}")]
     Malformed(String),
     /// Bytes follow the record.
-    #[error("{0} bytes follow the record")]
+    #[error("the record has {0} trailing bytes")]
     Trailing(usize),
 }
 
@@ -54,7 +54,7 @@ pub fn encode<T: Serialize + ?Sized>(record: &T) -> Vec<u8> {
 pub fn encode_into<T: Serialize + ?Sized>(record: &T, bytes: &mut Vec<u8>) {
     bytes.push(FORMAT_BINCODE_2);
     bincode::serde::encode_into_std_write(record, bytes, configuration::<RECORD_LIMIT_BYTES>())
-        .expect("writing into memory cannot fail, and our record types serialise totally");
+        .expect("writing to memory cannot fail, and every record type is serializable");
 }
 
 /// Decodes a complete record.

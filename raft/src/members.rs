@@ -29,7 +29,7 @@ pub trait PeerService: Send + Sync + 'static {
     /// ID through the log, and adds the node as a learner. Only the leader does so, and the node must
     /// authenticate to it directly.
     fn join(self: Arc<Self>, from: Peer) -> BoxFuture<'static, Result<JoinGrant, JoinRefusal>> {
-        let reason = format!("node {} is not let in here", from.name);
+        let reason = format!("this node does not accept the join request of node {}", from.name);
         Box::pin(std::future::ready(Err(reason.into())))
     }
 }

@@ -131,37 +131,41 @@ pub fn describe() {
     describe_gauge!(
         APPLIED_INDEX,
         Unit::Count,
-        "Index of the last entry applied here."
+        "Index of the last entry applied on this node."
     );
     describe_gauge!(
         FOLLOWER_LAG,
         Unit::Count,
-        "Entries of the leader's log that are not durable at a follower; NaN where this node does not lead."
+        "Entries of the leader's log that are not yet durable on a follower; NaN if this node is not the \
+         leader."
     );
     describe_gauge!(
         FOLLOWER_SILENCE_SECONDS,
         Unit::Seconds,
-        "Time since a follower last answered this leader, infinite if it never did; NaN where this node does not lead."
+        "Time since a follower last responded, infinite if it never did; NaN if this node is not the \
+         leader."
     );
     describe_gauge!(
         ROUND_TRIP_SECONDS,
         Unit::Seconds,
-        "Round trip between this node and another member; NaN where none answers."
+        "Round-trip time to another member; NaN if it does not respond."
     );
     describe_gauge!(
         ELECTION_TIMEOUT_SECONDS,
         Unit::Seconds,
-        "Election time-out in force: as configured, or as the farthest member asks for."
+        "Effective election timeout: as configured, or derived from the round-trip time to the farthest \
+         voter."
     );
     describe_gauge!(
         CERTIFICATE_EXPIRY_SECONDS,
         Unit::Seconds,
-        "When the certificate ends that this node shows to other nodes, in Unix time."
+        "Expiry of this node's cluster certificate, in Unix time."
     );
     describe_gauge!(
         REVOCATION_LISTS_EXPIRY_SECONDS,
         Unit::Seconds,
-        "When the first revocation list of the clients' or the nodes' CA is out of date, in Unix time; NaN without one."
+        "Earliest expiry among the revocation lists of the client or node CA, in Unix time; NaN if there \
+         is none."
     );
     describe_counter!(LOG_SYNCS, Unit::Count, "Synced writes of the log.");
     describe_histogram!(
@@ -172,19 +176,19 @@ pub fn describe() {
     describe_histogram!(
         LOG_BATCH_ENTRIES,
         Unit::Count,
-        "Entries that shared one synced write of the log."
+        "Entries per synced write of the log."
     );
     describe_histogram!(
         LOG_BATCH_BYTES,
         Unit::Bytes,
-        "Bytes of entries that shared one synced write of the log."
+        "Bytes of entries per synced write of the log."
     );
     describe_gauge!(LOG_BYTES, Unit::Bytes, "Size of the entries in the log.");
     describe_counter!(SNAPSHOTS_TAKEN, Unit::Count, "Snapshots that this node took.");
     describe_counter!(
         SNAPSHOTS_INSTALLED,
         Unit::Count,
-        "Snapshots of another node that this node installed."
+        "Snapshots from other nodes that this node installed."
     );
     describe_histogram!(
         SNAPSHOT_SECONDS,
@@ -194,7 +198,7 @@ pub fn describe() {
     describe_histogram!(
         SNAPSHOT_INSTALL_SECONDS,
         Unit::Seconds,
-        "How long it took to put a received snapshot, once verified, in the state's place."
+        "How long it took to install a verified snapshot."
     );
     describe_counter!(
         SNAPSHOT_SENT_BYTES,
@@ -209,7 +213,8 @@ pub fn describe() {
     describe_counter!(
         SNAPSHOTS_REFUSED,
         Unit::Count,
-        "Snapshots of other nodes refused: no room for them, damaged, or bad."
+        "Snapshots from other nodes that were rejected: for lack of space, corrupted in transit, or \
+         invalid."
     );
     describe_counter!(
         APPEND_SENT_BYTES,
@@ -219,12 +224,12 @@ pub fn describe() {
     describe_counter!(
         CONNECTIONS_MADE,
         Unit::Count,
-        "Connections made to other nodes, the first ones included."
+        "Connections opened to other nodes, including reconnects."
     );
     describe_counter!(
         RECONNECTS,
         Unit::Count,
-        "Connections to other nodes made anew after one broke."
+        "Reconnects to other nodes after a connection broke."
     );
     describe_counter!(
         CONNECTIONS_FAILED,
@@ -239,17 +244,17 @@ pub fn describe() {
     describe_gauge!(
         SPACE_RESERVE_BYTES,
         Unit::Bytes,
-        "With less free space this node takes only what frees some."
+        "The disk reserve. With less free space, this node accepts only entries that free space."
     );
     describe_gauge!(
         SPACE_BELOW_RESERVE,
         Unit::Count,
-        "1 while free space is below the reserve, else 0."
+        "1 while free space is below the reserve, otherwise 0."
     );
     describe_counter!(
         SPACE_REFUSALS,
         Unit::Count,
-        "Proposals and appends refused for want of space."
+        "Proposals and appends rejected for lack of disk space."
     );
     describe_counter!(APPLIED_ENTRIES, Unit::Count, "Entries applied to the state.");
     describe_histogram!(
@@ -265,22 +270,22 @@ pub fn describe() {
     describe_gauge!(
         MEMORY_BYTES,
         Unit::Bytes,
-        "Bytes that are in no table file yet, by database and column family."
+        "Bytes in memtables, by database and column family."
     );
     describe_gauge!(
         UNCOMPACTED_BYTES,
         Unit::Bytes,
-        "Bytes that compaction is behind with, by database and column family."
+        "Bytes pending compaction, by database and column family."
     );
     describe_counter!(
         COMPACTIONS,
         Unit::Count,
-        "Flushes and compactions of table files that ended, by database."
+        "Completed flushes and compactions, by database."
     );
     describe_gauge!(
         RUNNING_COMPACTIONS,
         Unit::Count,
-        "Compactions that run now, by database."
+        "Running compactions, by database."
     );
     describe_counter!(
         WRITE_STALLS,

@@ -191,7 +191,7 @@ impl RaftNode {
             }),
             Ok(_) => Err(CallError::Unreachable {
                 to,
-                reason: "another reply than to a call".into(),
+                reason: "unexpected response to a peer request".into(),
             }),
             Err(LinkError::TimedOut) => Err(CallError::TimedOut { to }),
             Err(LinkError::Busy) => Err(CallError::Busy { to }),

@@ -16,6 +16,14 @@ pub struct LogPosition {
     pub index: u64,
 }
 
+/// Formats the end of a log or a state for an error message.
+pub(crate) fn describe_position(position: Option<LogPosition>) -> String {
+    match position {
+        Some(LogPosition { term, index }) => format!("index {index} (term {term})"),
+        None => "the beginning".to_owned(),
+    }
+}
+
 /// What a committed entry carries.
 #[derive(Clone, Debug)]
 pub enum CommittedPayload {

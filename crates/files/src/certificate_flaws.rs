@@ -12,13 +12,13 @@ pub enum CertificateFlaw {
     /// An X.509 version 1 certificate, which `openssl x509 -req` in OpenSSL 3.0 creates if it is given no
     /// extension.
     #[error(
-        "the certificate is of X.509 version 1, which cannot be used; issue it with an extension, which makes it \
-         version 3 (openssl x509 -req … -extfile FILE, with a subjectAltName in FILE)"
+        "the certificate is X.509 version 1, which is not supported; reissue it with an extension, which \
+         makes it version 3 (openssl x509 -req … -extfile FILE, with a subjectAltName in FILE)"
     )]
     OldVersion,
     /// The extended key usage allows only one of server and client authentication.
     #[error(
-        "the certificate is not for both servers and clients, and a node is both; issue it with extendedKeyUsage \
+        "a node certificate must be valid for both servers and clients; issue it with extendedKeyUsage \
          serverAuth and clientAuth"
     )]
     OneUseAlone,

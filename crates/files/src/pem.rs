@@ -101,12 +101,12 @@ fn certificates_in(bytes: &[u8]) -> Result<(Vec<CertificateDer<'static>>, Vec<Fa
             // `X509 CERTIFICATE` is OpenSSL's legacy label.
             "CERTIFICATE" | "X509 CERTIFICATE" => found.push(block.decode("CERTIFICATE")?.1.into()),
             "TRUSTED CERTIFICATE" => left_out.push(block.fault(
-                "a TRUSTED CERTIFICATE is left out, for it has rules of OpenSSL's own; \
-                 write it as a plain one: openssl x509 -in FILE -out NEW",
+                "a TRUSTED CERTIFICATE was skipped, because it has OpenSSL-specific trust settings; \
+                 convert it to a plain certificate: openssl x509 -in FILE -out NEW",
             )),
             "PKCS7" | "CMS" => left_out.push(block.fault(
-                "a container of certificates is left out; take them out of it: \
-                 openssl pkcs7 -print_certs -in FILE -out NEW",
+                "a PKCS #7 container was skipped; extract its certificates: openssl pkcs7 -print_certs \
+                 -in FILE -out NEW",
             )),
             _ => {}
         }
@@ -120,8 +120,8 @@ fn certificates_in(bytes: &[u8]) -> Result<(Vec<CertificateDer<'static>>, Vec<Fa
 
 /// Errors after the first usable key are only warnings.
 fn private_key_in(bytes: &[u8]) -> Result<(PrivateKeyDer<'static>, Vec<Fault>), Fault> {
-    const PASS_PHRASE: &str = "the private key is encrypted with a pass phrase, which nobody types in when a program \
-                               starts; write it without one: openssl pkey -in FILE -out NEW";
+    const PASS_PHRASE: &str = "the private key is encrypted with a pass phrase, which is not supported; decrypt it: openssl \
+         pkey -in FILE -out NEW";
     let pem = as_pem(bytes, "openssl pkey -inform der")?;
     let (mut unusable, mut others) = (None, Vec::new());
     let mut parts = Parts::of(&pem);
@@ -143,7 +143,7 @@ fn private_key_in(bytes: &[u8]) -> Result<(PrivateKeyDer<'static>, Vec<Fault>), 
                 continue;
             }
             "OPENSSH PRIVATE KEY" => {
-                "a key in the form of OpenSSH; write it in that of TLS: ssh-keygen -p -m PKCS8 -f FILE"
+                "the key is in OpenSSH format; convert it to PKCS #8: ssh-keygen -p -m PKCS8 -f FILE"
             }
             label if label.ends_with("PRIVATE KEY") && block.has_encrypted_content() => PASS_PHRASE,
             _ => {
@@ -197,7 +197,7 @@ fn some<T>(found: Vec<T>, blocks: &[Block<'_>], wanted: &str) -> Result<Vec<T>, 
 
 fn nothing_found(blocks: &[Block<'_>], wanted: &str) -> Fault {
     let instead = match blocks.first() {
-        Some(other) => format!("; what it holds is a {}", other.label),
+        Some(other) => format!("; found a {} instead", other.label),
         None => String::new(),
     };
     Fault::of_all(format!("holds no {wanted}{instead}"))
@@ -209,7 +209,8 @@ fn as_pem<'a>(bytes: &'a [u8], converter: &str) -> Result<Cow<'a, [u8]>, Fault> 
     // A DER sequence with a long-form length, which is not valid UTF-8.
     if let [DER_SEQUENCE, 0x80..=0xff, ..] = bytes {
         return Err(Fault::of_all(format!(
-            "is binary, not PEM; write it as PEM: {converter} -in FILE -out NEW (of PKCS #12: openssl pkcs12 -nodes)"
+            "is binary, not PEM; convert it: {converter} -in FILE -out NEW (for PKCS #12: openssl pkcs12 \
+             -nodes)"
         )));
     }
     text::in_utf_8(bytes)
@@ -219,7 +220,8 @@ fn without_zero_bytes(pem: Cow<'_, [u8]>) -> Result<Cow<'_, [u8]>, Fault> {
     if let Some(zero) = pem.iter().position(|byte| *byte == 0) {
         return Err(Fault::at(
             line_at(&pem, zero),
-            "a zero byte: a file in UTF-16 was joined to this one, or it is no text; save all as UTF-8",
+            "contains a zero byte: a UTF-16 file was appended to this one, or it is not text; save all \
+             parts as UTF-8",
         ));
     }
     Ok(pem)
@@ -255,18 +257,18 @@ impl Block<'_> {
         <(SectionKind, Vec<u8>)>::from_pem_slice(&block).map_err(|_| {
             let allowed = |byte: &u8| byte.is_ascii_alphanumeric() || b"+/= \t\r\n".contains(byte);
             match self.content.iter().position(|byte| !allowed(byte)) {
-                Some(wrong) if self.content[wrong..].starts_with(b"\\n") => {
-                    self.fault("has \\n where its lines should end; write real line ends")
-                }
+                Some(wrong) if self.content[wrong..].starts_with(b"\\n") => self.fault(
+                    "contains a literal \\n instead of line breaks; replace each with a real line break",
+                ),
                 Some(wrong) => Fault::at(
                     self.line + line_at(self.content, wrong) - 1,
                     format!(
-                        "a character that is not base64, within the {} of line {}",
+                        "a character is not base64, in the {} that begins on line {}",
                         self.label, self.line
                     ),
                 ),
                 None => self.fault(&format!(
-                    "the {} that begins here is cut off or damaged",
+                    "the {} that begins here is truncated or corrupt",
                     self.label
                 )),
             }
@@ -329,19 +331,16 @@ impl<'a> Parts<'a> {
             return Ok(if is_certificate && holds_base64(&pem[behind_last..start]) {
                 Part::EndAlone(Fault::at(
                     line,
-                    "ends a block that does not begin: -----BEGIN must stand at the start of its line",
+                    "-----END without a matching -----BEGIN, which must be at the start of its line",
                 ))
             } else {
-                Part::StrayEnd(Fault::at(
-                    line,
-                    "ends a block that does not begin, and has nothing before it; it is left out",
-                ))
+                Part::StrayEnd(Fault::at(line, "a stray -----END line was ignored"))
             });
         };
         let label = find(label_and_more, DASHES)
             .and_then(|length| std::str::from_utf8(&label_and_more[..length]).ok())
             .filter(|label| !label.contains(char::is_control))
-            .ok_or_else(|| Fault::at(line, "-----BEGIN is not followed by a kind of block and -----"))?;
+            .ok_or_else(|| Fault::at(line, "-----BEGIN is not followed by a label and -----"))?;
         let content = &label_and_more[label.len() + DASHES.len()..];
         let end = [END, label.as_bytes(), DASHES].concat();
         let length = find(content, DASHES).filter(|length| content[*length..].starts_with(&end));
@@ -499,12 +498,12 @@ mod tests {
             (
                 format!("{a}-----BEGIN CERTIFICATE-----\nMIIBA\n-----END CERTIFICATE-----").into_bytes(),
                 after_a,
-                "damaged",
+                "corrupt",
             ),
             (
                 format!("{a}{}", b.replace('\n', "\\n")).into_bytes(),
                 after_a,
-                "real line ends",
+                "real line break",
             ),
             (
                 format!("{a}{}", b.replace("E-----\n", "E----\n")).into_bytes(),
@@ -514,7 +513,7 @@ mod tests {
             (
                 format!("{a}{}", b.replacen("-----BEGIN CERTIFICATE-----\n", "", 1)).into_bytes(),
                 after_a + b.lines().count() - 2,
-                "does not begin",
+                "without a matching -----BEGIN",
             ),
             (utf_16_after, after_a, "UTF-16"),
         ] {
@@ -600,7 +599,7 @@ mod tests {
             certificates_in(key.serialize_pem().as_bytes())
                 .map(drop)
                 .map_err(said),
-            Err("holds no certificate; what it holds is a PRIVATE KEY".to_owned())
+            Err("holds no certificate; found a PRIVATE KEY instead".to_owned())
         );
         assert_eq!(
             certificates_in(b"garbage").map(drop).map_err(said),
@@ -610,7 +609,7 @@ mod tests {
             private_key_in(a.as_bytes())
                 .unwrap_err()
                 .reason
-                .contains("is a CERTIFICATE")
+                .contains("found a CERTIFICATE")
         );
         assert!(revocation_lists_in(a.as_bytes()).is_err());
         let list = a.replace("CERTIFICATE", "X509 CRL");

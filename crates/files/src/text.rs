@@ -24,7 +24,7 @@ pub fn decode(bytes: &[u8]) -> Result<String, Fault> {
     let text = std::str::from_utf8(&bytes).map_err(|error| {
         Fault::at(
             line_at(&bytes, error.valid_up_to()),
-            "a character is not in UTF-8 (in a comment, perhaps); save the file as UTF-8",
+            "a character is not valid UTF-8 (possibly in a comment); save the file as UTF-8",
         )
     })?;
     Ok(text.to_owned())
@@ -35,7 +35,7 @@ pub(super) fn in_utf_8(bytes: &[u8]) -> Result<Cow<'_, [u8]>, Fault> {
     let in_utf_16 = |bytes: &[u8], unit: fn([u8; 2]) -> u16| from_utf_16(bytes, unit).map(Cow::Owned);
     match bytes {
         [0xff, 0xfe, 0, 0, ..] | [0, 0, 0xfe, 0xff, ..] => {
-            Err(Fault::of_all("it is in UTF-32; save it as UTF-8"))
+            Err(Fault::of_all("the file is in UTF-32; save it as UTF-8"))
         }
         [0xff, 0xfe, rest @ ..] => in_utf_16(rest, u16::from_le_bytes),
         [0xfe, 0xff, rest @ ..] => in_utf_16(rest, u16::from_be_bytes),
@@ -63,7 +63,7 @@ fn from_utf_16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<Vec<u8>, Fault>
 fn not_only_utf_16(before: &str) -> Fault {
     Fault::at(
         line_at(before.as_bytes(), before.len()),
-        "the file begins in UTF-16 and does not go on so; save it as UTF-8",
+        "the file begins in UTF-16 and continues in another encoding; save it as UTF-8",
     )
 }
 

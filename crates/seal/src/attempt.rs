@@ -36,9 +36,13 @@ impl AttemptResult {
             (Err(failure), held) => (failure, held),
         };
         let after = match (&failure, &held) {
-            (UnsealError::HoldsAllKeys(_), Some(_)) => Some("holds the keys, and will start sealed"),
-            (UnsealError::Unread(_), Some(_)) => Some("goes on with the keys that it holds"),
-            (UnsealError::Lost(_), Some(_)) => Some("holds the keys, and puts the keyring back"),
+            (UnsealError::HoldsAllKeys(_), Some(_)) => {
+                Some("still has the keys in memory, but will start sealed")
+            }
+            (UnsealError::Unread(_), Some(_)) => Some("continues with the keys in memory"),
+            (UnsealError::Lost(_), Some(_)) => {
+                Some("still has the keys in memory, and is restoring the keyring")
+            }
             _ => None,
         };
         let is_lost = matches!(failure, UnsealError::Lost(_));

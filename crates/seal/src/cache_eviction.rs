@@ -49,7 +49,7 @@ pub async fn run(sealer: Weak<Sealer>) {
             keepers.for_each(|keeper| keeper.forget_opened());
         });
         if let Err(error) = forgetting.await {
-            tracing::error!(target: LOG_TARGET, %error, "what this node had opened may stay in its memory");
+            tracing::error!(target: LOG_TARGET, %error, "failed to clear the caches of the sealed node; decrypted data may remain in memory");
         }
         // A status change and a timeout both continue the loop.
         let _ = timeout(PAUSE, status.changed()).await.is_ok();

@@ -78,8 +78,10 @@ pub fn seal_salted(
     make: impl FnOnce(&[u8; 32]) -> Zeroizing<Vec<u8>>,
 ) -> Sealed {
     let drawn = random_bytes::<{ DRAWN_BYTES + 32 }>();
-    let (salt, drawn) = drawn.split_first_chunk().expect("it is longer");
-    let drawn = *drawn.first_chunk().expect("so much is left");
+    let (salt, drawn) = drawn
+        .split_first_chunk()
+        .expect("the buffer includes 32 bytes for the salt");
+    let drawn = *drawn.first_chunk().expect("DRAWN_BYTES remain after the salt");
     seal_with(drawn, keyring, key_term, key, binding, &make(salt))
 }
 

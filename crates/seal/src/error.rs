@@ -12,12 +12,12 @@ pub enum SealError {
     /// With a Shamir seal, leaked keys can be replaced only together with the shares, which may have leaked
     /// too.
     #[error(
-        "shares open this cluster, and who has the present ones could open the new keys too: replace both at once, by a \
-         rekey with `after_leak`"
+        "this cluster has a Shamir seal, so the current unseal keys could decrypt the new keys too; \
+         replace both with a rekey that sets `after_leak`"
     )]
     NeedsNewShares,
     /// Another node replaced the seal key first.
-    #[error("another node replaced the seal key meanwhile")]
+    #[error("another node replaced the seal key first")]
     KeyReplaced,
     /// Every retry conflicted with another node's write of the keyring.
     #[error("the keyring was changed by another node at the same time; try again")]

@@ -104,7 +104,7 @@ impl Sealer {
                 }
                 Err(error) => return Err(SealError::from(error).into()),
             }
-            tracing::info!(target: LOG_TARGET, sharing = %dealing.sharing(), "the cluster has keys, which shares open");
+            tracing::info!(target: LOG_TARGET, sharing = %dealing.sharing(), "initialized the cluster with a Shamir seal");
             self.unseal().await;
             return Ok(shares);
         }

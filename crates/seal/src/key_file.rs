@@ -36,7 +36,7 @@ pub enum KeyFileError {
     #[error("seal key {}: mode {mode:04o} lets others read it; it must be 0600", path.display())]
     Exposed { path: PathBuf, mode: u32 },
     /// The file belongs to another user, who could have planted it.
-    #[error("seal key {}: user {owner} owns it, neither this process's user {own} nor root", path.display())]
+    #[error("seal key {}: it is owned by user {owner}, but must be owned by this process's user ({own}) or root", path.display())]
     Foreign { path: PathBuf, owner: u32, own: u32 },
     /// The file is not exactly 32 bytes long.
     #[error("seal key {}: it must have exactly 32 bytes; {found}", path.display())]
@@ -153,13 +153,13 @@ fn what_it_is(bytes: &[u8]) -> &'static str {
     match (bytes.len(), text.len()) {
         (0, _) => "it is empty",
         (33 | 34, _) if bytes[KeyFile::BYTES..].trim_ascii().is_empty() => {
-            "a line end follows them: head -c 32 FILE > NEW"
+            "it has a trailing line break; remove it: head -c 32 FILE > NEW"
         }
-        (_, 64) if all(u8::is_ascii_hexdigit) => "it has them in hexadecimal: xxd -r -p FILE > NEW",
+        (_, 64) if all(u8::is_ascii_hexdigit) => "it is in hexadecimal; decode it: xxd -r -p FILE > NEW",
         (_, 43 | 44) if all(|byte| byte.is_ascii_alphanumeric() || b"+/=".contains(byte)) => {
-            "it has them in base64: base64 -d FILE > NEW"
+            "it is in base64; decode it: base64 -d FILE > NEW"
         }
-        _ => "it is another file, or damaged",
+        _ => "it is the wrong file, or corrupt",
     }
 }
 
@@ -234,7 +234,7 @@ mod tests {
             (format!("{base64}\n").into_bytes(), "base64 -d"),
             (hexadecimal.clone().into_bytes(), "xxd"),
             (format!("{hexadecimal}\r\n").into_bytes(), "xxd"),
-            (hexadecimal.repeat(9).into_bytes(), "another file"),
+            (hexadecimal.repeat(9).into_bytes(), "wrong file"),
         ] {
             fs::write(&path, written).unwrap();
             let error = KeyFile::load(&path).map(drop).unwrap_err().to_string();

@@ -34,13 +34,13 @@ pub struct Keyring(Contents);
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum OpenError {
     /// The data was encrypted under a key term that this keyring does not have (yet).
-    #[error("sealed under key term {0}, which this node does not have")]
+    #[error("encrypted under key term {0}, which this node does not have")]
     UnknownTerm(u32),
     /// The key, the ciphertext or the associated data is wrong.
     #[error(transparent)]
     CannotOpen(#[from] CannotOpen),
     /// The value was decrypted, but does not match its digest.
-    #[error("the value does not have its digest")]
+    #[error("the value does not match its digest")]
     WrongDigest,
     /// The data was decrypted, but cannot be decoded.
     #[error("the plaintext is malformed")]
@@ -495,7 +495,7 @@ impl Keyring {
             mac.update(part);
         }
         let mac = mac.finalize().into_bytes();
-        Token(*mac.first_chunk().expect("the whole MAC is longer"))
+        Token(*mac.first_chunk().expect("a SHA-256 MAC has more than 16 bytes"))
     }
 }
 
@@ -547,7 +547,7 @@ fn with_new(keys: &[NumberedKey], numbers: &[u32]) -> Vec<NumberedKey> {
 
 fn newest(keys: &[NumberedKey]) -> &NumberedKey {
     keys.last()
-        .expect("a keyring has at least one key of each kind: `generate` and `decode` see to it")
+        .expect("`generate` and `decode` ensure that a keyring has a key of each kind")
 }
 
 fn numbered(keys: &[NumberedKey], number: u32) -> Option<&Key> {

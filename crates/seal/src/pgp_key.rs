@@ -51,10 +51,10 @@ enum Part {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum PgpKeyError {
     /// The input is not a binary public key. Armored and private keys are rejected too.
-    #[error("it is no public key as `gpg --export` writes it")]
+    #[error("it is not a binary public key; export one with `gpg --export`")]
     Unreadable,
     /// The input has several keys, so the recipient is ambiguous.
-    #[error("there are several keys in it")]
+    #[error("it contains several keys; export only one")]
     Several,
     /// The primary key is revoked.
     #[error("it was revoked")]
@@ -63,7 +63,7 @@ pub enum PgpKeyError {
     #[error("it has expired")]
     Expired,
     /// The key can only sign, or its encryption subkeys are expired, revoked, too weak or of an unknown kind.
-    #[error("nothing in it is fit to encrypt for")]
+    #[error("it has no usable encryption key or subkey")]
     Unfit,
     /// The key, or every subkey that could be used, has an algorithm that is not implemented.
     #[error("it uses {0}, which is not supported; use an RSA, Curve25519 or NIST P-256, P-384 or P-521 key")]

@@ -42,7 +42,7 @@ pub trait SealProvider: Send + Sync {
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum ProviderError {
     /// The wrapped key is corrupt, or the context is wrong.
-    #[error("the wrapped key does not open under seal key {id}")]
+    #[error("the wrapped key cannot be decrypted with seal key {id}")]
     CannotUnwrap { id: String },
     /// The provider is temporarily unavailable.
     #[error("{0}")]

@@ -9,23 +9,23 @@ pub enum SealedReason {
     #[error("the node is starting")]
     Starting,
     /// There is no keyring yet, and no quorum was available to create one.
-    #[error("the keyring is not there yet: {0}")]
+    #[error("the keyring is not available yet: {0}")]
     NoKeyring(String),
     /// The keyring is missing, although one existed or secrets are stored. A new one is never created,
     /// because it could not decrypt the stored data.
     #[error(
-        "the keyring is gone from the cluster: only a node that still holds its keys can put it back; \
-         do not restart nodes that are unsealed"
+        "the keyring is gone from the cluster, and only a node that is still unsealed can restore it; do \
+         not restart nodes that are unsealed"
     )]
     KeyringGone,
     /// The cluster has a Shamir seal and has not been initialized.
-    #[error("the cluster has no keys yet: somebody has to initialise it (`vault operator init`)")]
+    #[error("the cluster has no keys yet; initialize it with `vault operator init`")]
     NotInitialised,
     /// The node is waiting for unseal keys.
-    #[error("{0} shares of the seal key open this node (`vault operator unseal`)")]
+    #[error("waiting for {0} unseal keys; enter them with `vault operator unseal`")]
     AwaitsShares(Sharing),
     /// An operator sealed the node.
-    #[error("it was closed by hand: `conclave seal retry` or a restart opens it")]
+    #[error("an operator sealed it; run `conclave seal retry` or restart the node to unseal it")]
     Closed,
     /// No seal key is configured.
     #[error("no seal key is configured")]
@@ -40,7 +40,7 @@ pub enum SealedReason {
     #[error("the keyring cannot be read from this node's state: {0}")]
     Unreadable(String),
     /// The stored keyring cannot be decrypted.
-    #[error("the keyring is damaged: {0}")]
+    #[error("the keyring is corrupt: {0}")]
     Damaged(String),
 }
 

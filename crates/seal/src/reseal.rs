@@ -96,7 +96,7 @@ pub async fn run(sealer: Weak<Sealer>) {
         }
         let found = pass(sealer, &keyring, newest).await;
         if let Err(error) = &found {
-            tracing::warn!(target: LOG_TARGET, %error, "re-sealing was interrupted and goes on later");
+            tracing::warn!(target: LOG_TARGET, %error, "re-encryption was interrupted and will resume later");
         }
         let was_finished = schedule.is_finished();
         schedule.passed(found.ok(), Instant::now());
@@ -105,7 +105,7 @@ pub async fn run(sealer: Weak<Sealer>) {
             progress(sealer, term, |progress| progress.finished = is_finished);
         }
         if is_finished && !was_finished {
-            tracing::info!(target: LOG_TARGET, key_term = term, "everything is sealed under the newest key term");
+            tracing::info!(target: LOG_TARGET, key_term = term, "all data is encrypted under the newest key term");
         }
         runner.run_next_in(Duration::ZERO);
     }
@@ -266,7 +266,7 @@ async fn reseal_secret(
             let operation = match reseal_part(keyring, newest, (secret, sealed_revision), &outdated) {
                 Ok(operation) => operation,
                 Err(error) => {
-                    tracing::error!(target: LOG_TARGET, %secret, %error, "a stored ciphertext cannot be re-sealed");
+                    tracing::error!(target: LOG_TARGET, %secret, %error, "failed to re-encrypt a stored ciphertext");
                     unopenable.push(outdated.part);
                     found.unopenable += 1;
                     continue;

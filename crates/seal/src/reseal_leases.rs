@@ -62,7 +62,7 @@ fn refill(keyring: &Keyring, lease: &LeaseView) -> Option<Operation> {
     let id = lease.lease;
     let content = keyring.open_lease(id.0, lease.store, &lease.content);
     let content = content.inspect_err(
-        |error| tracing::error!(target: LOG_TARGET, lease = %id, %error, "what a lease holds does not open"),
+        |error| tracing::error!(target: LOG_TARGET, lease = %id, %error, "failed to decrypt a lease for re-encryption"),
     );
     Some(Operation::Refill {
         lease: id,

@@ -37,7 +37,9 @@ pub(super) async fn propose(sealer: &Sealer, steps: Vec<Step>) -> io::Result<Out
     let answer = sealer.cluster.propose(command, deadline).await;
     let answer = answer.map_err(io::Error::other)?;
     if !sealer.cluster.wait_applied(answer.index, deadline).await {
-        return Err(io::Error::other("the answer was not applied here in time"));
+        return Err(io::Error::other(
+            "timed out waiting for this node to apply the command",
+        ));
     }
     Ok(answer.outcome)
 }

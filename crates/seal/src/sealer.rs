@@ -285,7 +285,7 @@ impl Sealer {
             .as_ref()
             .filter(|warning| self.status.borrow().warning.as_ref() != Some(warning))
         {
-            tracing::warn!(target: LOG_TARGET, %warning, "the stored keyring does not open");
+            tracing::warn!(target: LOG_TARGET, %warning, "the stored keyring cannot be loaded");
         }
         let told = keys.as_ref().ok().map(|LoadedKeyring { keyring, .. }| {
             let id = hex::encode(keyring.id());

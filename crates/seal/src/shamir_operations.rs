@@ -74,7 +74,7 @@ impl Sealer {
         };
         drop(key);
         let lock = lock.map_err(|_| {
-            SealedReason::Damaged("what stands beside the stored keyring does not open".to_owned())
+            SealedReason::Damaged("its Shamir lock cannot be decrypted with the unseal keys".to_owned())
         })?;
         self.open_with(&lock).await;
         if matches!(self.keyring(), Err(SealedReason::WrongSealKey { .. })) {
@@ -287,7 +287,7 @@ impl Sealer {
 fn lock_of(stored: &StoredKeyring) -> Result<ShareLock, SealedReason> {
     let another = || SealedReason::WrongSealKey {
         needed: stored.seal_key_id().to_owned(),
-        configured: "held in shares".to_owned(),
+        configured: "a Shamir seal".to_owned(),
     };
     stored.share_lock().ok_or_else(another)
 }

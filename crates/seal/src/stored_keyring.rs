@@ -244,7 +244,7 @@ impl StoredKeyring {
             .check_digest(self.occupant.secret, &bytes, &self.digest)
             .map_err(|error| damaged(&error))?;
         if !self.holds_the_keys_of(&keyring) {
-            return Err(damaged(&"it is not the keyring that its envelope names"));
+            return Err(damaged(&"its ID or generation does not match its envelope"));
         }
         Ok(keyring)
     }

@@ -137,11 +137,11 @@ fn accept(
 }
 
 fn older() -> SealedReason {
-    SealedReason::Damaged("an older keyring was put back".to_owned())
+    SealedReason::Damaged("the stored keyring was replaced with an older one".to_owned())
 }
 
 fn forged() -> SealedReason {
-    SealedReason::Damaged("what is stored was written by somebody without its keys".to_owned())
+    SealedReason::Damaged("the stored keyring was not written by a node that has the keys".to_owned())
 }
 
 pub(super) fn unreadable(error: io::Error) -> SealedReason {

@@ -49,7 +49,7 @@ pub async fn keep_unsealed(sealer: Weak<Sealer>, mut changes: broadcast::Receive
         .await
         .is_err()
     {
-        tracing::error!(target: LOG_TARGET, "following the keyring panicked; it is followed again");
+        tracing::error!(target: LOG_TARGET, "the unseal loop panicked; restarting it");
         tokio::time::sleep(PAUSE).await;
     }
 }
@@ -74,7 +74,7 @@ async fn follow(sealer: &Weak<Sealer>, changes: &mut broadcast::Receiver<Change>
                 Some(match restore_keyring(&sealer, since).await {
                     Ok(()) => PAUSE,
                     Err(error) => {
-                        tracing::warn!(target: LOG_TARGET, %error, "the keyring could not be put back yet");
+                        tracing::warn!(target: LOG_TARGET, %error, "failed to restore the keyring; retrying");
                         Sealer::QUORUM_TIMEOUT
                     }
                 })
@@ -144,13 +144,13 @@ async fn restore_keyring(sealer: &Sealer, lost_since: Instant) -> Result<(), Sea
     let answer = sealer.cluster.propose(command, deadline).await?;
     match answer.outcome {
         Outcome::Done(_) => {
-            tracing::warn!(target: LOG_TARGET, "the keyring was gone, and this node put it back")
+            tracing::warn!(target: LOG_TARGET, "the stored keyring was lost, and this node restored it")
         }
         Outcome::Refused {
             refusal: refusal @ Refusal::Precondition { .. },
             ..
         } => {
-            tracing::info!(target: LOG_TARGET, %refusal, "the keyring was not put back: another node was faster")
+            tracing::info!(target: LOG_TARGET, %refusal, "another node restored the keyring first")
         }
         Outcome::Refused { refusal, .. } => return Err(SealError::Damaged(refusal.to_string())),
     }

@@ -19,7 +19,7 @@ pub(super) fn encrypt(key: &Key, nonce: &[u8; 24], associated: &[u8], plaintext:
     under(key, nonce, |cipher, nonce| {
         cipher.seal_in_place_append_tag(nonce, Aad::from(associated), &mut bytes)
     })
-    .expect("it takes 256 GiB, and every plaintext here is bounded far below");
+    .expect("plaintexts are far below the cipher's limit of 256 GiB");
     bytes
 }
 
@@ -63,7 +63,7 @@ fn keyed_with(key: &[u8; 32]) -> LessSafeKey {
 
 /// Decryption failed: the key, the ciphertext or the associated data is wrong.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("the ciphertext does not open under its key and binding")]
+#[error("decryption failed: the key is wrong, or the ciphertext is corrupt or misplaced")]
 pub struct CannotOpen;
 
 #[cfg(test)]

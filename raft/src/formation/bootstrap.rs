@@ -62,7 +62,7 @@ pub(crate) async fn collect_acceptances(
                 let reason = match ask(transport, node, request, STEP_DEADLINE).await {
                     Ok(FormationAnswer::Accepted) => return,
                     Ok(FormationAnswer::Refused(reason)) | Err(reason) => reason,
-                    Ok(_) => "another answer than to a proposal".into(),
+                    Ok(_) => "unexpected response to a bootstrap proposal".into(),
                 };
                 if reason != said {
                     tracing::warn!(node = %node.0, %reason, "a node has not accepted the cluster yet");
@@ -81,7 +81,7 @@ pub(crate) async fn consider(own: &OwnIdentity, from: &Peer, proposal: Proposal)
     let first = configured.nodes.first().map(|(name, _)| name);
     if first != Some(&from.name) {
         return Err(format!(
-            "node {:?} is not the first of the configured nodes here ({first:?})",
+            "node {:?} proposed a cluster, but only the first node in this node's `cluster.nodes` may do so",
             from.name
         ));
     }
@@ -105,7 +105,7 @@ pub(crate) async fn consider(own: &OwnIdentity, from: &Peer, proposal: Proposal)
         Identity::Empty => {
             if let Some(cluster_id) = own.set_aside_from {
                 return Err(format!(
-                    "this node's data was set aside; it joins cluster {cluster_id} again and forms no other"
+                    "this node's data was set aside; it can only rejoin cluster {cluster_id}"
                 ));
             }
             tracing::info!(cluster_id = %proposal.cluster_id, raft_id = %formation.raft_id, "accepting a new cluster");
@@ -119,11 +119,11 @@ pub(crate) async fn consider(own: &OwnIdentity, from: &Peer, proposal: Proposal)
             Ok(())
         }
         Identity::Accepted(known) | Identity::Member(known) => Err(format!(
-            "this node's disk belongs to cluster {} already",
+            "this node's disk already belongs to cluster {}",
             known.cluster_id
         )),
-        Identity::Reverted { .. } => Err("this node's disk is reverted".into()),
-        Identity::Disproved { .. } => Err("this node's data is disproved".into()),
+        Identity::Reverted { .. } => Err("this node's disk was reverted to an older copy".into()),
+        Identity::Disproved { .. } => Err("this node's data is marked as corrupt or diverged".into()),
     }
 }
 

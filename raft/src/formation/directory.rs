@@ -42,11 +42,7 @@ pub(super) fn set_aside_from(data_dir: &Path) -> io::Result<Option<ClusterId>> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         Err(error) => return Err(error),
     };
-    let record: MarkRecord = record::open(
-        &bytes,
-        &data_dir.display().to_string(),
-        "the mark of data set aside",
-    )?;
+    let record: MarkRecord = record::open(&bytes, &data_dir.display().to_string(), "the `set-aside` file")?;
     Ok(Some(record.cluster_id))
 }
 
@@ -117,17 +113,17 @@ pub(crate) fn disproved(was: &Formation, reason: &str, by: Evidence) -> io::Erro
     let or = match by {
         Evidence::Majority => "",
         Evidence::OwnLook => {
-            ". Where the cause is gone, `conclave server --rescan` looks through the data first, and starts on it if \
-             all of it is as it was written"
+            ". If the cause is fixed, `conclave server --rescan` verifies the data and starts the node if \
+             it is intact"
         }
     };
     io::Error::new(
         io::ErrorKind::InvalidData,
         format!(
-            "the node halted on this data, and neither serves nor votes with it any more: {reason}. Look for the cause \
-             (memory, disk, this program) while a majority of the others runs; then empty the data directory and start \
-             the node: it joins again as a new incarnation and takes the place of {raft_id}, by itself, or where \
-             `rejoin` is \"manual\" by `conclave cluster replace {raft_id}`{or}"
+            "the node halted on this data, and no longer serves or votes with it: {reason}. Find the \
+             cause (memory, disk or a bug) while the other nodes have a quorum. Then empty the data \
+             directory and start the node. It rejoins under a new Raft ID and replaces member {raft_id} \
+             automatically or, if `rejoin` is \"manual\", after `conclave cluster replace {raft_id}`{or}"
         ),
     )
 }

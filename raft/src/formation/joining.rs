@@ -51,7 +51,10 @@ pub(crate) async fn find_cluster(
                     Ok(()) => PAUSE,
                     Err(reason) => {
                         refusals = refusals.wrapping_add(1);
-                        say(format!("node {} has not let this one in: {reason}", node.0));
+                        say(format!(
+                            "the request to join through node {} failed: {reason}",
+                            node.0
+                        ));
                         JOIN_PAUSE
                     }
                 }
@@ -99,7 +102,7 @@ async fn discover(own: &OwnIdentity, transport: &Arc<Transport>) -> Discovery {
             Ok(FormationAnswer::Standing(Standing::SetAside(cluster_id))) => {
                 set_aside.push((&node.0, cluster_id));
             }
-            _ => unreachable.push(&node.0),
+            _ => unreachable.push(node.0.as_str()),
         }
     }
     if let Some((node, cluster_id)) = formed.first() {
@@ -113,8 +116,8 @@ async fn discover(own: &OwnIdentity, transport: &Arc<Transport>) -> Discovery {
             && from != *cluster_id
         {
             return Discovery::Wait(format!(
-                "the configured nodes belong to cluster {cluster_id}, and this node's data, which was set aside, to \
-                 {from}; if that is meant, empty the data directory"
+                "the configured nodes belong to cluster {cluster_id}, but this node's set-aside data \
+                 belongs to {from}; to join the new cluster, empty the data directory"
             ));
         }
         #[cfg(feature = "planted-faults")]
@@ -125,20 +128,22 @@ async fn discover(own: &OwnIdentity, transport: &Arc<Transport>) -> Discovery {
     }
     if let Some((name, cluster_id)) = set_aside.first() {
         return Discovery::Wait(format!(
-            "waiting for a member of cluster {cluster_id}: node {name} set its data aside and waits to be let in \
-             again; if no other node has that cluster's data any more, restore one from a backup, or empty every data directory"
+            "waiting for a member of cluster {cluster_id}: node {name} set its data aside and is waiting \
+             to rejoin; if no node has that cluster's data any more, restore one from a backup, or empty \
+             every data directory"
         ));
     }
     let first = configured.nodes.first();
     let is_first = first.is_some_and(|(name, _)| *name == configured.node_name);
     if !unreachable.is_empty() {
-        Discovery::Wait(format!("waiting for nodes {unreachable:?}"))
+        Discovery::Wait(format!("waiting for nodes {}", unreachable.join(", ")))
     } else if !is_first {
         Discovery::Wait("waiting for the first configured node to propose a cluster".into())
     } else if let Some(cluster_id) = accepted.first() {
         Discovery::Wait(format!(
-            "other nodes have accepted cluster {cluster_id}, whose proposal was on this node's disk, which is \
-             empty now; if that cluster never came to be, empty their data directories as well"
+            "other nodes have accepted cluster {cluster_id}, but this node proposed it and its disk is \
+             now empty; if that cluster never finished bootstrapping, empty their data directories as \
+             well"
         ))
     } else {
         Discovery::Formable
@@ -168,7 +173,7 @@ async fn take_first_id_again(own: &OwnIdentity, cluster_id: ClusterId) -> Discov
         initialised: true,
     };
     match own.step(Identity::Member(formation)).await {
-        Ok(()) => Discovery::Wait("it took its first id again".into()),
+        Ok(()) => Discovery::Wait("planted fault: reused the first Raft ID".into()),
         Err(error) => Discovery::Wait(error.to_string()),
     }
 }
@@ -179,7 +184,7 @@ async fn join(own: &OwnIdentity, transport: &Arc<Transport>, node: &(String, Str
         let leader = (name, address);
         answer = ask(transport, &leader, FormationRequest::Join, JOIN_DEADLINE)
             .await
-            .map_err(|reason| format!("it names {} as the leader: {reason}", leader.0))?;
+            .map_err(|reason| format!("it redirected to the leader, {}: {reason}", leader.0))?;
     }
     match answer {
         FormationAnswer::Granted(grant) => {
@@ -188,10 +193,7 @@ async fn join(own: &OwnIdentity, transport: &Arc<Transport>, node: &(String, Str
                 return Ok(());
             }
             if own.set_aside_from.is_some_and(|from| from != grant.cluster_id) {
-                return Err(format!(
-                    "it lets nodes into another cluster, {}",
-                    grant.cluster_id
-                ));
+                return Err(format!("it belongs to a different cluster, {}", grant.cluster_id));
             }
             tracing::info!(cluster_id = %grant.cluster_id, raft_id = %grant.raft_id, "joining a cluster");
             own.step(Identity::Member(formation_of(&own.configured, grant)))
@@ -200,7 +202,7 @@ async fn join(own: &OwnIdentity, transport: &Arc<Transport>, node: &(String, Str
         }
         FormationAnswer::Refused(reason) => Err(reason),
         FormationAnswer::AskLeader(_) => Err("leadership is changing".into()),
-        _ => Err("another answer than to joining".into()),
+        _ => Err("unexpected response to a join request".into()),
     }
 }
 

@@ -74,7 +74,7 @@ pub(crate) async fn ask_node(
     {
         Ok((Reply::Formation(answer), _)) => Ok(answer),
         Ok((Reply::Refused(refusal), _)) => Err(refusal.to_string()),
-        Ok(_) => Err("another reply than to formation".into()),
+        Ok(_) => Err("unexpected response to a formation request".into()),
         Err(fault) => Err(fault.to_string()),
     }
 }

@@ -18,7 +18,7 @@ pub(super) fn raft_config(options: &RaftOptions) -> Result<Arc<Config>, StartErr
     let election_ms = election_timeout.as_millis() as u64;
     #[expect(
         deprecated,
-        reason = "every option is set, also one that is only kept for old callers"
+        reason = "every option is set explicitly, including a deprecated one"
     )]
     let config = Config {
         cluster_name: options.cluster_name.clone(),

@@ -146,7 +146,7 @@ impl Core {
         // for the handle.
         let halted = self.status.borrow().halted.is_some();
         if halted || self.is_withdrawn() || self.is_stopping() {
-            return Err(io::Error::other("it takes part no more"));
+            return Err(io::Error::other("the node has halted or is stopping"));
         }
         Ok(())
     }
@@ -417,7 +417,7 @@ impl Host for Core {
                     }
                 }
                 FormationRequest::Join if from.raft_id.is_some() => {
-                    FormationAnswer::Refused("a node that has a Raft id does not join".into())
+                    FormationAnswer::Refused("a node that already has a Raft ID cannot join".into())
                 }
                 FormationRequest::Join => match self.service() {
                     Ok(service) => match service.join(from).await {
@@ -434,16 +434,16 @@ impl Host for Core {
     fn reverted(self: Arc<Self>, by: &Peer, acknowledged: Acknowledged) -> Result<(), String> {
         let durable = self.durable().map_err(|error| error.to_string())?;
         if by.raft_id.is_none() || !self.knows(&by.name) {
-            return Err(format!("node {} is no member that is known here", by.name));
+            return Err(format!("node {} is not a known member", by.name));
         }
         if !acknowledged.is_near(&durable) {
             return Err(format!(
-                "it speaks of a term that cannot have come meanwhile ({acknowledged:?}, and this disk has {durable:?})"
+                "its claim has an implausible term (it claims {acknowledged}; this disk has {durable})"
             ));
         }
         let reason = format!(
-            "this disk is older than what node {} knows it acknowledged ({acknowledged:?}); its data is set aside \
-             at the next start, and the node joins again as a new incarnation",
+            "this disk is older than what node {} saw it acknowledge ({acknowledged}); at the next start \
+             its data is set aside, and the node rejoins under a new Raft ID",
             by.name
         );
         // Withdraw first, so that this disk casts no vote while it is being marked.
@@ -459,7 +459,7 @@ impl Host for Core {
                 };
                 match self.identity.step(marked).await {
                     Ok(()) => self.status.send_modify(|status| status.reverted = true),
-                    Err(error) => tracing::error!(%error, "the reverted disk could not be marked"),
+                    Err(error) => tracing::error!(%error, "failed to mark the disk as reverted"),
                 }
             }
             self.halt(reason);
@@ -475,8 +475,8 @@ impl Host for Core {
             (false, _) => {}
             (true, true) => tracing::warn!(
                 node = %peer,
-                "another node's disk is below its reserve; what it misses from now on it needs room for, before \
-                 anything can be deleted there"
+                "another node's disk is below its reserve; it needs space for the entries that it misses \
+                 before it can apply any deletion"
             ),
             (true, false) => tracing::info!(node = %peer, "another node's disk has space again"),
         }
@@ -518,7 +518,7 @@ impl Host for Core {
                         snapshot_bytes,
                         free_bytes,
                         reserve_bytes,
-                        "no room for a snapshot"
+                        "not enough disk space for a snapshot"
                     );
                 }
                 fits

@@ -56,7 +56,7 @@ pub(super) fn halt_for_good(
         if let Some(halting) = halting
             && halting.await.is_err()
         {
-            tracing::error!("halting for a disproved state broke off");
+            tracing::error!("the task that halts the node for corrupt or diverged data failed");
         }
     }
 }
@@ -66,7 +66,7 @@ async fn mark(core: &Core, reason: String, by: Evidence) {
     if let Identity::Accepted(was) | Identity::Member(was) = core.identity.present() {
         let marked = Identity::Disproved { was, reason, by };
         if let Err(error) = core.identity.step(marked).await {
-            tracing::error!(%error, "the disproved data could not be marked");
+            tracing::error!(%error, "failed to mark the data as corrupt or diverged");
         }
     }
 }
@@ -78,19 +78,21 @@ async fn missed(core: &Arc<Core>, transport: &Arc<Transport>) -> Option<&'static
     let voters: BTreeSet<RaftId> = status.voter_sets.iter().flatten().copied().collect();
     if voters.iter().all(|voter| *voter == own) {
         return Some(
-            "this is the only voter, and so its directory is not marked: started again, the node serves until it \
-             meets the damage again. Look for the cause (memory, disk, this program); `conclave server --rescan` \
-             tells whether all is as it was written; if it is not, put a copy of the whole data directory in its place",
+            "this is the only voter, so its directory is not marked: after a restart, the node serves \
+             until it encounters the corruption again. Find the cause (memory, disk or a bug). `conclave \
+             server --rescan` checks whether the data is intact; if it is not, replace the whole data \
+             directory with a copy",
         );
     }
     let asked = voters.iter().filter(|voter| **voter != own);
     let answers = join_all(asked.map(|voter| takes_part(core, transport, &status, *voter))).await;
     let others: BTreeSet<RaftId> = answers.into_iter().flatten().collect();
     (!suffice(&status.voter_sets, &others)).then_some(
-        "too few other voters answer to do without this one, and so its directory is not marked: started again, the \
-         node serves until it meets the damage again. Look for the cause (memory, disk, this program), and bring the \
-         other voters back; `conclave server --rescan` tells whether all is as it was written; if it is not, empty \
-         this data directory once a majority of the others runs",
+        "too few other voters respond to form a quorum without this one, so its directory is not marked: \
+         after a restart, the node serves until it encounters the corruption again. Find the cause \
+         (memory, disk or a bug), and bring the other voters back. `conclave server --rescan` checks \
+         whether the data is intact; if it is not, empty this data directory once the other nodes have a \
+         quorum",
     )
 }
 

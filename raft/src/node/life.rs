@@ -17,7 +17,7 @@ use crate::{
     },
     identity::RaftId,
     runtime::Runtime,
-    state_machine::{LogPosition, StateMachine},
+    state_machine::{LogPosition, StateMachine, describe_position},
     storage::{
         engine::LogDisk,
         identity_store::{Formation, Identity},
@@ -85,7 +85,7 @@ pub(super) async fn start(
     status::publish_identity(&core);
     let spawn = |what, task| transport.spawn(Arc::clone(&core).supervise(what, task));
     let serving = server::serve(Arc::clone(&transport), listener);
-    spawn("accepts nodes' connections", serving.boxed());
+    spawn("accepts connections from other nodes", serving.boxed());
     spawn(
         "measures free space",
         space.keep_measuring(MEASURE_SPACE_EVERY).boxed(),
@@ -110,14 +110,14 @@ pub(super) async fn hand_over(core: &Arc<Core>, transport: &Arc<Transport>, grac
     loop {
         let staying = staying(core, transport).await;
         if staying.is_empty() {
-            tracing::info!("no other voter stays to lead");
+            tracing::info!("not transferring leadership: no other voter stays running");
             return;
         }
         let attempt = deadline.min(Instant::now() + core.election_timeout() * TRY_ELECTION_TIMEOUTS);
         match membership::transfer(core, membership::Successor::OneOf(staying), attempt).await {
-            Ok(leader) => return tracing::info!(%leader, "handed leadership over before stopping"),
+            Ok(leader) => return tracing::info!(%leader, "transferred leadership before stopping"),
             Err(MembershipError::Unfinished(_)) if Instant::now() < deadline => {}
-            Err(error) => return tracing::warn!(%error, "leadership was not handed over before stopping"),
+            Err(error) => return tracing::warn!(%error, "failed to transfer leadership before stopping"),
         }
     }
 }
@@ -157,7 +157,7 @@ pub(super) async fn stop(core: &Arc<Core>, transport: &Arc<Transport>) {
     // The second call catches a Raft instance that was just starting.
     for raft in [raft, core.retire_raft()].into_iter().flatten() {
         if let Err(error) = raft.shutdown().await {
-            tracing::warn!(%error, "Raft ended badly");
+            tracing::warn!(%error, "Raft shut down with an error");
         }
     }
     if let Ok(opened) = core.opened() {
@@ -232,8 +232,8 @@ async fn check(identity: &Identity, applied: Option<LogPosition>, mut log: LogSt
         Identity::Disproved { was, reason, by } => return Err(formation::disproved(was, reason, *by)),
         Identity::Empty if applied.is_some() || log.last_log_id.is_some() => {
             return refuse(
-                "the data directory has no identity, but a state or a log: a part of it was lost or \
-                 another's; empty it, and the node joins again"
+                "the data directory has no identity, but has a state or a log: part of it was lost or belongs \
+                 to another node; empty it, and the node rejoins the cluster"
                     .into(),
             );
         }
@@ -242,8 +242,10 @@ async fn check(identity: &Identity, applied: Option<LogPosition>, mut log: LogSt
     let purged = log.last_purged_log_id.map(|log_id| log_id.index);
     if purged > applied.map(|position| position.index) {
         return refuse(format!(
-            "the state ends at {applied:?}, but the log was purged up to {purged:?}: a part of the data directory was \
-             lost; empty it, and the node joins again"
+            "the state ends at {}, but the log was purged up to {}: a part of the data directory was \
+             lost; empty it, and the node rejoins the cluster",
+            describe_position(applied),
+            describe_position(log.last_purged_log_id.map(LogPosition::from)),
         ));
     }
     Ok(())
@@ -265,7 +267,7 @@ async fn live(core: Arc<Core>, transport: Arc<Transport>) {
     if let Err(error) = form_and_run(&core, &transport).await
         && !core.is_withdrawn()
     {
-        core.halt(format!("the node cannot take part: {error}"));
+        core.halt(format!("the node cannot take part in the cluster: {error}"));
     }
 }
 
@@ -293,7 +295,7 @@ async fn form_and_run(core: &Arc<Core>, transport: &Arc<Transport>) -> io::Resul
     status::publish_identity(core);
     let spawn = |what, task| transport.spawn(Arc::clone(core).supervise(what, task));
     let measuring = peer_rtt::follow(Arc::clone(core), Arc::clone(transport));
-    spawn("measures the distance of the other nodes", measuring.boxed());
+    spawn("measures round-trip times to the other nodes", measuring.boxed());
     let raft = run(core, transport, &formation).await?;
     if formation.proposer || matches!(identity.present(), Identity::Member(_)) {
         initialise(&raft, &formation).await?;
@@ -301,9 +303,9 @@ async fn form_and_run(core: &Arc<Core>, transport: &Arc<Transport>) -> io::Resul
     let following = status::follow(Arc::clone(core), Arc::clone(transport), raft.clone());
     spawn("publishes the status", following.boxed());
     let finishing = membership::finish_changes(Arc::clone(core));
-    spawn("finishes changes of membership", finishing.boxed());
+    spawn("finishes membership changes", finishing.boxed());
     let leaving = membership::leave_full_disks(Arc::clone(core));
-    spawn("hands over when the disk is full", leaving.boxed());
+    spawn("transfers leadership when the disk is full", leaving.boxed());
     let opened = core.opened()?;
     let policy = snapshot_policy::run(
         raft,
@@ -365,7 +367,7 @@ async fn with_progress_log<T>(
         tracing::info!(
             applied = applied.map(|position| position.index),
             last = log.last_log_id().map(|last| last.index),
-            "bringing the state up to date from the log"
+            "replaying the log into the state"
         );
     }
 }

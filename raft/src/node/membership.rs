@@ -85,9 +85,9 @@ pub(super) async fn finish_changes(core: Arc<Core>) {
         // A change in progress on this node is finished by the holder of this lock.
         let changing = core.changing.lock().await;
         match finish_if_joint(&core).await {
-            Ok(true) => tracing::info!("finished a change of the membership that was left between its steps"),
+            Ok(true) => tracing::info!("finished a membership change that was left in joint consensus"),
             Ok(false) => {}
-            Err(error) => tracing::debug!(%error, "a change of the membership cannot be finished yet"),
+            Err(error) => tracing::debug!(%error, "a membership change cannot be finished yet"),
         }
         drop(changing);
         sleep(core.election_timeout()).await;
@@ -199,7 +199,9 @@ pub(super) async fn transfer(
             Ok(Ok(status)) => return Ok(status.leader.unwrap_or(chosen)),
             Ok(Err(_)) => return Err(MembershipError::Unfinished("the node is stopping".into())),
             Err(_) if Instant::now() >= deadline => {
-                return Err(MembershipError::Unfinished("no other node led in time".into()));
+                return Err(MembershipError::Unfinished(
+                    "timed out waiting for another node to become the leader".into(),
+                ));
             }
             Err(_) => {}
         }
@@ -218,8 +220,10 @@ pub(super) async fn leave_full_disks(core: Arc<Core>) {
         if leads {
             let deadline = Instant::now() + core.election_timeout() * 8;
             match transfer(&core, Successor::AnyWithSpace, deadline).await {
-                Ok(leader) => tracing::warn!(%leader, "handed over: this node's disk is below its reserve"),
-                Err(error) => tracing::debug!(%error, "leadership cannot be handed over now"),
+                Ok(leader) => {
+                    tracing::warn!(%leader, "transferred leadership because this node's disk is below its reserve")
+                }
+                Err(error) => tracing::debug!(%error, "leadership cannot be transferred at the moment"),
             }
         }
         // Wake on a change of the local level, and otherwise poll for a voter with space.
@@ -322,7 +326,9 @@ impl View {
         if let &Successor::This(to) = to {
             let wanted = self.member(to)?;
             if !wanted.voter {
-                return Err(MembershipError::Unfinished(format!("member {to} does not vote")));
+                return Err(MembershipError::Unfinished(format!(
+                    "member {to} is a learner, not a voter"
+                )));
             }
             self.require_caught_up(to)?;
             return Ok(to);
@@ -337,7 +343,7 @@ impl View {
                 _ => core.peer_is_below_reserve(*voter) != Some(true),
             })
             .max_by_key(|voter| self.members[voter].matched_index)
-            .ok_or_else(|| MembershipError::Unfinished("no other voter answers".into()))
+            .ok_or_else(|| MembershipError::Unfinished("no other voter responds".into()))
     }
 
     fn member(&self, raft_id: RaftId) -> Result<&Member, MembershipError> {
@@ -380,7 +386,7 @@ impl View {
         // Full disks would accept this change, but no ordinary entry after it.
         if self.voter_sets.iter().all(|voters| self.has_space(voters)) && !self.has_space(&next) {
             return Err(MembershipError::WouldLoseQuorum(format!(
-                "of the {} voters that would be left too many have a full disk: nothing could be written",
+                "too many of the {} remaining voters have a full disk, so nothing could be written",
                 next.len()
             )));
         }
@@ -398,7 +404,8 @@ impl View {
         let answering = voters.iter().filter(|voter| self.answers(**voter)).count();
         if answering * 2 <= voters.len() {
             return Err(MembershipError::WouldLoseQuorum(format!(
-                "of the {} voters that would have to agree {answering} answer: they would be no quorum",
+                "only {answering} of the {} voters that must agree are responding, so there would be no \
+                 quorum",
                 voters.len()
             )));
         }

@@ -78,6 +78,6 @@ async fn hand_over(core: &Core, queued: QueuedProposal) {
         .await;
     if let Err(error) = handed {
         // The dropped responder tells the caller that the node stopped.
-        tracing::debug!(%error, "a proposal came too late");
+        tracing::debug!(%error, "a proposal arrived after Raft had stopped");
     }
 }

@@ -87,7 +87,11 @@ pub(super) async fn follow(core: Arc<Core>, transport: Arc<Transport>, raft: Raf
             more = changed => more.is_ok(),
         };
         if !more {
-            return halt(&core, &transport, "Raft ended without a word: it panicked".into());
+            return halt(
+                &core,
+                &transport,
+                "Raft stopped unexpectedly because it panicked".into(),
+            );
         }
     }
 }

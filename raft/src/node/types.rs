@@ -20,13 +20,13 @@ pub struct Applied {
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum ProposeError {
     /// This node is not the leader in the given term. Nothing was appended.
-    #[error("this node does not lead; the leader is {leader:?}")]
+    #[error("this node is not the leader{}", leader_hint(*leader))]
     NotLeader { leader: Option<RaftId> },
     /// This node's disk is below its reserve, or too many voters' disks are. Nothing was appended.
-    #[error("no space: the disk of this node, or those of a majority, are below their reserve")]
+    #[error("no space: this node's disk, or a majority of the nodes' disks, are below the reserve")]
     NoSpace,
     /// The payload is too large for an entry. Nothing was appended.
-    #[error("the proposal has {size_bytes} bytes, more than {limit_bytes}")]
+    #[error("the proposal has {size_bytes} bytes; the limit is {limit_bytes}")]
     TooLarge { size_bytes: usize, limit_bytes: usize },
     /// Too many proposals are queued on this node. Nothing was appended.
     #[error("too many proposals are waiting")]
@@ -35,6 +35,11 @@ pub enum ProposeError {
     /// be committed. It may or may not be applied later.
     #[error("the outcome is unknown: {0}")]
     Unknown(String),
+}
+
+/// The end of a "not the leader" message, if the leader is known.
+fn leader_hint(leader: Option<RaftId>) -> String {
+    leader.map_or_else(String::new, |leader| format!("; the leader is member {leader}"))
 }
 
 /// Why a call to another node failed.
@@ -141,7 +146,7 @@ impl RaftStatus {
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum MembershipError {
     /// Only the leader changes the membership.
-    #[error("this node does not lead; the leader is {leader:?}")]
+    #[error("this node is not the leader{}", leader_hint(*leader))]
     NotLeader { leader: Option<RaftId> },
     /// The id is not a member.
     #[error("no member has the id {0}")]
@@ -153,7 +158,7 @@ pub enum MembershipError {
     #[error("the learner has not caught up: {behind_entries} entries behind")]
     NotCaughtUp { behind_entries: u64 },
     /// The leader's disk is below its second reserve, so not even a membership entry can be appended.
-    #[error("no space is left on the leader's disk, not even for a change of the membership")]
+    #[error("no space is left on the leader's disk, even for a membership change")]
     NoSpace,
     /// Another change is under way, or the change did not finish in time.
     #[error("{0}")]

@@ -6,7 +6,7 @@ use super::{
     state_machine_adapter::{StateMachineAdapter, committed},
 };
 use crate::{
-    state_machine::{LogPosition, StateMachine},
+    state_machine::{LogPosition, StateMachine, describe_position},
     types::LogId,
 };
 use std::{io, mem, sync::Arc};
@@ -54,9 +54,10 @@ impl AbandonedLog {
             return Err(io::Error::new(
                 io::ErrorKind::InvalidData,
                 format!(
-                    "the state ends at {applied:?}, and {} begins after {:?}: a part of the data directory was lost",
+                    "the state ends at {}, but {} begins after {}: a part of the data directory was lost",
+                    describe_position(applied),
                     self.engine.location(),
-                    self.purged.map(LogPosition::from),
+                    describe_position(self.purged.map(LogPosition::from)),
                 ),
             ));
         }

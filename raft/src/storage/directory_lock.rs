@@ -65,9 +65,10 @@ fn take_file(path: &Path) -> io::Result<File> {
     let file = options.open(path)?;
     match fcntl_lock(&file, FlockOperation::NonBlockingLockExclusive) {
         Ok(()) => Ok(file),
-        Err(Errno::AGAIN | Errno::ACCESS) => Err(used("a process, perhaps on another machine,")),
+        Err(Errno::AGAIN | Errno::ACCESS) => Err(used("a process, possibly on another machine,")),
         Err(Errno::NOLCK) => Err(io::Error::other(
-            "its file system takes no locks (mount it with them), and without one two nodes could write to it",
+            "its file system does not support locks, so two nodes could write to it; mount it with \
+             locking enabled",
         )),
         Err(error) => Err(error.into()),
     }

@@ -32,8 +32,9 @@ impl OnFatal {
     /// Logs the reason and aborts the process, without running anything that could touch the disk.
     pub fn exit() -> Self {
         Self::new(|reason| {
-            let said =
-                format!("the disk failed; this process ends, because nothing may be retried: {reason}");
+            let said = format!(
+                "the disk failed; aborting, because a failed write cannot be retried safely: {reason}"
+            );
             match SAY_LAST.get() {
                 Some(say) => say(&said),
                 // Abort even if standard error cannot be written.

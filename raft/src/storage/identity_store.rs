@@ -151,8 +151,9 @@ impl IdentityStore {
                     return Err(io::Error::new(
                         io::ErrorKind::InvalidData,
                         format!(
-                            "the data directory {} belongs to {what} {stored:?} (cluster id {}), and this node is \
-                             configured as {what} {configured:?}: refusing another's disk",
+                            "the data directory {} belongs to {what} {stored:?} (cluster id {}), but this \
+                             node is configured as {what} {configured:?}; fix the configuration or use \
+                             this node's own data directory",
                             self.engine.location(),
                             formation.cluster_id,
                         ),
@@ -238,9 +239,7 @@ impl Identity {
 
 fn check_step(present: &Identity, next: &Identity) -> Result<(), String> {
     if next.stage() < present.stage() {
-        return Err(format!(
-            "its identity cannot go back from {present:?} to {next:?}"
-        ));
+        return Err("its identity cannot go back to an earlier stage".to_owned());
     }
     let (Some(was), Some(becomes)) = (present.formation(), next.formation()) else {
         return Ok(());

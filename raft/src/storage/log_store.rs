@@ -225,7 +225,7 @@ impl LogStore {
             .sender
             .reserve()
             .await
-            .map_err(|_| io::Error::other("the log's writer has ended"))?;
+            .map_err(|_| io::Error::other("the log's writer thread has stopped"))?;
         let mut memory = self.shared.lock();
         memory.check_not_failed()?;
         let (operation, result) = change(&mut memory)?;
@@ -321,7 +321,7 @@ impl RaftLogStorage<LogTypes> for LogStore {
             .clone()
             .acquire_many_owned(u32::try_from(counted).unwrap_or(u32::MAX))
             .await
-            .map_err(|_| io::Error::other("the log's writer has ended"))?;
+            .map_err(|_| io::Error::other("the log's writer thread has stopped"))?;
         let end = self.queue(move |memory| {
             memory.check_follows(records.iter().map(|(entry, _)| entry.log_id.index))?;
             memory.sequence += 1;
@@ -392,7 +392,7 @@ impl RaftLogStorage<LogTypes> for LogStore {
 
 async fn answered(done: oneshot::Receiver<io::Result<()>>) -> io::Result<()> {
     done.await
-        .map_err(|_| io::Error::other("the log's writer has ended"))?
+        .map_err(|_| io::Error::other("the log's writer thread has stopped"))?
 }
 
 /// Reads the log. Each replication and apply has one.
@@ -439,7 +439,7 @@ impl LogReader {
             return Ok(entries);
         }
         Err(io::Error::other(
-            "the log was truncated again and again while it was read",
+            "the log was truncated or purged during every attempt to read it",
         ))
     }
 
@@ -626,7 +626,7 @@ impl Memory {
                 return Err(io::Error::new(
                     io::ErrorKind::InvalidInput,
                     format!(
-                        "entry {index} would leave a hole; the next is {}",
+                        "entry {index} would leave a gap in the log; the next index is {}",
                         next.unwrap_or_default()
                     ),
                 ));
@@ -814,7 +814,7 @@ async fn write_all(shared: Arc<Shared>, mut queue: mpsc::Receiver<Operation>) {
         Operation::SaveCommitted { committed }.write_into(&mut batch);
         // The cluster knows the commit index, so this need not fail the shutdown.
         if let Err(error) = shared.engine.write(batch, Durability::Buffered) {
-            tracing::warn!(%error, "the log does not say how far it was committed");
+            tracing::warn!(%error, "failed to store the commit index at shutdown");
         }
     }
 }
@@ -996,7 +996,7 @@ pub(super) fn open_entry(value: &[u8], index: u64, location: &str) -> io::Result
         )
     };
     if position.index != index {
-        return Err(damaged(&format!("it is entry {}", position.index)));
+        return Err(damaged(&format!("it contains entry {}", position.index)));
     }
     let payload = match payload {
         PayloadRecord::Blank => Payload::Blank,
@@ -1097,7 +1097,7 @@ pub(super) fn load(engine: &dyn LogEngine) -> io::Result<Memory> {
             .ok_or_else(|| {
                 io::Error::new(
                     io::ErrorKind::InvalidData,
-                    format!("{location} has a key that is no entry's"),
+                    format!("{location} contains an invalid entry key"),
                 )
             })?;
         if let Some(before) = last.or(memory.purged)

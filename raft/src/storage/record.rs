@@ -41,7 +41,7 @@ pub fn open<T: DeserializeOwned>(bytes: &[u8], location: &str, what: &str) -> io
     };
     let (record, checksum) = bytes
         .split_last_chunk::<CHECKSUM_BYTES>()
-        .ok_or_else(|| damaged(format!("{} bytes are too few", bytes.len())))?;
+        .ok_or_else(|| damaged(format!("it has only {} bytes", bytes.len())))?;
     if crc32c::crc32c(record) != u32::from_le_bytes(*checksum) {
         return Err(damaged("its checksum does not match".to_owned()));
     }

@@ -134,7 +134,7 @@ pub async fn run(
 
 /// A failed flush is fatal and never retried, so nothing more may be purged.
 fn not_durable(error: &io::Error) {
-    tracing::error!(%error, "the state could not be made durable; the log is kept");
+    tracing::error!(%error, "the state could not be made durable; the log is not purged");
 }
 
 impl SnapshotPolicyOptions {

@@ -97,7 +97,7 @@ impl SnapshotStore {
         let current = match read_current(directory) {
             Ok(current) => current,
             Err(error) => {
-                tracing::error!(%error, "the current snapshot is thrown away; a new one will be taken");
+                tracing::error!(%error, "discarding the current snapshot; a new one will be taken");
                 fs::remove_file(directory.join(Self::CURRENT))?;
                 None
             }
@@ -379,9 +379,10 @@ fn read_current(directory: &Path) -> io::Result<Option<CurrentRecord>> {
             return Err(io::Error::new(
                 io::ErrorKind::InvalidData,
                 format!(
-                    "snapshot file {} should have {} bytes: {found:?}",
+                    "snapshot file {} should have {} bytes: {}",
                     path.display(),
-                    file.size_bytes
+                    file.size_bytes,
+                    found.map_or_else(|error| error.to_string(), |bytes| format!("it has {bytes}")),
                 ),
             ));
         }
@@ -434,7 +435,7 @@ fn name_of(path: &Path) -> io::Result<String> {
     path.file_name()
         .and_then(|name| name.to_str())
         .map(str::to_owned)
-        .ok_or_else(|| io::Error::other(format!("{} has no plain name", path.display())))
+        .ok_or_else(|| io::Error::other(format!("{} has no valid UTF-8 file name", path.display())))
 }
 
 #[cfg(test)]

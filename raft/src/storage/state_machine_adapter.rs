@@ -13,7 +13,10 @@ use super::{
 use crate::{
     metric_definitions as metric,
     runtime::{DedicatedThread, Runtime},
-    state_machine::{AppliedState, Checkpoint, CommittedEntry, CommittedPayload, LogPosition, StateMachine},
+    state_machine::{
+        AppliedState, Checkpoint, CommittedEntry, CommittedPayload, LogPosition, StateMachine,
+        describe_position,
+    },
     types::{
         Entry, LogId, LogTypes, Payload, Response, SnapshotMeta, StoredMembership, encode_membership,
         known_membership, stored_membership,
@@ -167,7 +170,7 @@ impl RaftSnapshotBuilder<LogTypes> for SnapshotBuilder {
         let checkpoint = self
             .taken
             .take()
-            .ok_or_else(|| io::Error::other("a checkpoint builds one snapshot"))??;
+            .ok_or_else(|| io::Error::other("a snapshot builder can be used only once"))??;
         let snapshots = self.snapshots.clone();
         let (meta, snapshot) = blocking(move || snapshots.record(&checkpoint)).await?;
         metric::snapshot_taken(self.began.elapsed());
@@ -202,7 +205,7 @@ fn checkpoint_of(meta: &SnapshotMeta, directory: PathBuf) -> io::Result<Checkpoi
     let position = meta
         .last_log_id
         .map(LogPosition::from)
-        .ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "a snapshot without a position"))?;
+        .ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "the snapshot has no log position"))?;
     let mut size_bytes = 0;
     for file in std::fs::read_dir(&directory)? {
         size_bytes += file?.metadata()?.len();
@@ -377,7 +380,7 @@ impl StateMachineThread {
     pub async fn write_out_before_the_end(&self) {
         let machine = Arc::clone(&self.machine);
         if let Err(error) = blocking(move || machine.flush()).await {
-            tracing::warn!(%error, "the state was not written out; the next start takes longer");
+            tracing::warn!(%error, "failed to flush the state at shutdown; the next start will take longer");
         }
     }
 
@@ -393,7 +396,8 @@ impl StateMachineThread {
         let durable = self.flush().await?;
         if durable.is_none_or(|durable| durable.index < index) {
             return Err(io::Error::other(format!(
-                "the state on the disk ends at {durable:?}, before {index}, up to which the log should be purged"
+                "the log cannot be purged up to index {index}, because the state on disk ends at {}",
+                describe_position(durable)
             )));
         }
         Ok(())
@@ -419,7 +423,7 @@ impl StateMachineThread {
         if self.failed.load(Ordering::Acquire) {
             return Err(disk_failed());
         }
-        let ended = || io::Error::other("the state machine's thread has ended");
+        let ended = || io::Error::other("the state machine's thread has stopped");
         let (reply, answer) = oneshot::channel();
         let call: Call = Box::new(move |machine| {
             // The caller may be gone; the call is done anyway.
@@ -431,7 +435,7 @@ impl StateMachineThread {
 }
 
 fn disk_failed() -> io::Error {
-    io::Error::other("the state could not be made durable before, and is not tried again")
+    io::Error::other("an earlier flush of the state failed, and is not retried")
 }
 
 #[cfg(test)]

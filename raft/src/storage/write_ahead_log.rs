@@ -55,7 +55,7 @@ pub fn cut_torn_tail(directory: &Path) -> io::Result<()> {
 }
 
 fn cut(path: &Path, offset: usize) -> io::Result<()> {
-    tracing::warn!(file = %path.display(), offset, "cut off the torn tail of the write-ahead log");
+    tracing::warn!(file = %path.display(), offset, "truncated the torn tail of the write-ahead log");
     let file = fs::OpenOptions::new().write(true).open(path)?;
     file.set_len(offset as u64)?;
     file.sync_all()
@@ -66,7 +66,8 @@ fn damage(path: &Path, offset: usize) -> io::Error {
         io::ErrorKind::InvalidData,
         format!(
             "{} is damaged at byte {offset}, and later writes follow: refusing to start, because \
-             acknowledged entries would be lost. Set this data directory aside; the node then joins again as new",
+             acknowledged entries would be lost. Move this data directory aside; the node then rejoins \
+             under a new Raft ID",
             path.display()
         ),
     )

@@ -10,10 +10,14 @@
 //! shorter log proves a reverted disk only if the missing part was committed, or if the peer has seen no term
 //! after the one in which it acknowledged it.
 
-use crate::{identity::RaftId, state_machine::LogPosition};
+use crate::{
+    identity::RaftId,
+    state_machine::{LogPosition, describe_position},
+};
 use serde::{Deserialize, Serialize};
 use std::{
     collections::HashMap,
+    fmt,
     sync::{Mutex, PoisonError},
 };
 
@@ -35,6 +39,19 @@ pub struct Acknowledged {
     pub log: Option<(LogPosition, u64)>,
     /// The highest term in which it granted a vote, stood for election or acknowledged entries.
     pub term: u64,
+}
+
+impl fmt::Display for Durable {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "term {}, log up to {}", self.term, describe_position(self.log))
+    }
+}
+
+impl fmt::Display for Acknowledged {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let log = self.committed.max(self.log.map(|(position, _)| position));
+        write!(f, "term {}, log up to {}", self.term, describe_position(log))
+    }
 }
 
 /// The largest plausible gap in terms. With an election every second, it would take more than a day.

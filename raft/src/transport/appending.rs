@@ -255,7 +255,9 @@ where
                 Step::TimedOut => {
                     self.connected = None;
                     self.appender.portion.timed_out();
-                    return Some(Err(unreachable("no answer to an append in time")));
+                    return Some(Err(unreachable(
+                        "timed out waiting for the response to an append",
+                    )));
                 }
             }
         }
@@ -320,7 +322,7 @@ where
         self.due = Instant::now() + ANSWER_DEADLINE;
         let Some(sent) = self.sent.pop_front() else {
             self.connected = None;
-            return Err(unreachable("an answer to nothing"));
+            return Err(unreachable("received a response without a pending append"));
         };
         self.sent_bytes -= sent.bytes;
         // The link was busy with the previous append until that was answered.
@@ -382,7 +384,7 @@ fn cut_off(
     })
 }
 
-const LEFT_BEHIND: &str = "the follower lacks entries that are to be purged, and gets a snapshot";
+const LEFT_BEHIND: &str = "the follower lacks entries that are being purged, and will get a snapshot";
 
 /// Waits until the purge index passes the follower's position.
 async fn left_behind(purging: &mut watch::Receiver<u64>, reached: u64) {

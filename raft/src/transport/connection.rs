@@ -37,17 +37,17 @@ pub(crate) enum ConnectError {
     TimedOut,
     #[error("{0}")]
     Io(#[from] io::Error),
-    #[error("the certificate proves node {certified:?}, not {wanted:?}")]
+    #[error("the certificate belongs to node {certified:?}, not {wanted:?}")]
     OtherNode { certified: String, wanted: String },
     #[error("{0}")]
     Certificate(#[from] super::tls::NameFault),
-    #[error("this node refuses {peer}: {rejection}")]
+    #[error("this node rejected {peer}: {rejection}")]
     Refused { peer: String, rejection: Rejection },
-    #[error("{peer} refuses this node: {rejection}")]
+    #[error("{peer} rejected this node: {rejection}")]
     RefusedBy { peer: String, rejection: Rejection },
-    #[error("too many others came before it had greeted")]
+    #[error("evicted during the handshake by newer connections")]
     Displaced,
-    #[error("too many nodes' connections are served already")]
+    #[error("too many connections from other nodes")]
     TooMany,
 }
 
@@ -136,7 +136,7 @@ pub(crate) async fn accept(
         let lane = checked.as_ref().ok().map(|(_, lane)| *lane);
         let checked = checked.map(|(peer, _)| peer);
         let peer = conclude(transport, &mut reader, &mut writer, &theirs, checked).await?;
-        let lane = lane.expect("a peer without a lane was refused just before");
+        let lane = lane.expect("a peer without a lane was rejected above");
         let connection = Connection {
             peer,
             reader,
@@ -181,8 +181,8 @@ async fn conclude(
                     tracing::warn!(
                         peer = %peer.name,
                         %reason,
-                        "a node calls this disk older than what it acknowledged, and is not believed; if it is right, \
-                         empty the data directory"
+                        "ignoring a peer's claim that this disk is older than what it acknowledged; if \
+                         the claim is true, empty the data directory"
                     );
                 }
             }

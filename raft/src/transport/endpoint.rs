@@ -42,7 +42,8 @@ impl Endpoint {
             AppendEntriesResponse::PartialSuccess(matched) => AppendOutcome::Matched(matched.map(Into::into)),
             AppendEntriesResponse::HigherVote(vote) => AppendOutcome::HigherVote(vote.into()),
             AppendEntriesResponse::Conflict => {
-                let previous = previous.ok_or("nothing cannot conflict")?;
+                let previous =
+                    previous.ok_or("Raft reported a conflict for a heartbeat without a previous entry")?;
                 AppendOutcome::Conflict(previous.into())
             }
         })

@@ -57,7 +57,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         timeout(deadline, self.read_begun()).await.map_err(|_| {
             io::Error::new(
                 io::ErrorKind::TimedOut,
-                format!("a frame was begun and not ended within {} s", deadline.as_secs()),
+                format!("a frame was not completed within {} s", deadline.as_secs()),
             )
         })?
     }

@@ -56,11 +56,11 @@ pub(crate) enum Verdict {
 /// Why a peer is rejected. The variant order is part of the format: only append.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, thiserror::Error)]
 pub(crate) enum Rejection {
-    #[error("it speaks protocol {theirs}, this node {mine}")]
+    #[error("it uses protocol version {theirs}, but this node uses {mine}")]
     Protocol { theirs: u16, mine: u16 },
     #[error("it calls itself {said:?}, but its certificate says {certified:?}")]
     Name { said: String, certified: String },
-    #[error("it belongs to cluster {theirs}, this node to {mine}: a disk of another cluster")]
+    #[error("it has a disk of another cluster, {theirs}; this node belongs to {mine}")]
     OtherCluster { theirs: ClusterId, mine: ClusterId },
     #[error("Raft id {raft_id} belongs to {member:?}, not to {said:?}")]
     ForeignId {
@@ -68,11 +68,11 @@ pub(crate) enum Rejection {
         member: String,
         said: String,
     },
-    #[error("Raft id {wanted} is wanted, but the directory there has {found:?}")]
+    #[error("expected Raft ID {wanted}, but the node's data directory has {}", found.map_or_else(|| "none".to_owned(), |found| found.to_string()))]
     OtherIncarnation { wanted: RaftId, found: Option<RaftId> },
-    #[error("its disk has forgotten what it acknowledged ({0:?}): it must rejoin as a new incarnation")]
+    #[error("its disk has lost writes that it acknowledged ({0}); it must rejoin under a new Raft ID")]
     Reverted(Acknowledged),
-    #[error("the connection says not what it is for")]
+    #[error("the greeting does not state the connection's purpose")]
     NoLane,
 }
 

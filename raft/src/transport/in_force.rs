@@ -78,7 +78,7 @@ impl InForce {
         self.withdrawn.cancelled().await;
         io::Error::new(
             io::ErrorKind::ConnectionAborted,
-            "the certificates that opened the connection are no longer in force",
+            "the connection's certificates were reloaded or revoked, or have expired",
         )
     }
 }

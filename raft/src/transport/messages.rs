@@ -77,7 +77,7 @@ pub enum Refusal {
     #[error("the node is not part of a cluster yet")]
     Unformed,
     /// The asking node's data directory has no Raft id.
-    #[error("a node without a Raft id may only join")]
+    #[error("a node without a Raft ID can only request to join")]
     NotMember,
     /// Its disk is below its reserve.
     #[error("the disk of the node is below its reserve")]
@@ -86,7 +86,7 @@ pub enum Refusal {
     #[error("the node is stopping")]
     Stopping,
     /// It may not become the leader, for example because its clock is wrong.
-    #[error("the node may not lead")]
+    #[error("the node is not allowed to become the leader")]
     MayNotLead,
     /// The message is malformed, or not allowed on this connection.
     #[error("the message is malformed")]
@@ -95,10 +95,10 @@ pub enum Refusal {
     #[error("the snapshot was not received: {0}")]
     Snapshot(String),
     /// The requesting node was removed from the membership.
-    #[error("the asking node was removed from the cluster")]
+    #[error("the requesting node was removed from the cluster")]
     Removed,
     /// A snapshot was received intact, but failed verification.
-    #[error("the snapshot is bad: {0}")]
+    #[error("the snapshot failed verification: {0}")]
     SnapshotDisproved(String),
 }
 
@@ -387,7 +387,7 @@ impl Append {
         let mut entries = Vec::with_capacity(self.entries.len());
         for head in self.entries {
             if next != Some(head.position.index) {
-                return Err(malformed("the entries of an append do not follow each other"));
+                return Err(malformed("the entries of an append are not consecutive"));
             }
             next = head.position.index.checked_add(1);
             let mut take = |bytes: u32| {

@@ -53,8 +53,8 @@ impl std::fmt::Display for LinkError {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::Unreachable(reason) => f.write_str(reason),
-            Self::TimedOut => f.write_str("no answer in time"),
-            Self::Busy => f.write_str("too much is waiting"),
+            Self::TimedOut => f.write_str("the request timed out"),
+            Self::Busy => f.write_str("too many requests are pending"),
         }
     }
 }
@@ -154,7 +154,7 @@ impl LinkTask {
                     if reason.is_empty() {
                         tracing::debug!(peer = %self.target.name, lane = ?self.lane, "connected");
                     } else {
-                        tracing::info!(peer = %self.target.name, lane = ?self.lane, "connected to node again");
+                        tracing::info!(peer = %self.target.name, lane = ?self.lane, "reconnected to node");
                     }
                     pause = Pause::default();
                     reason.clear();

@@ -153,7 +153,7 @@ async fn ask_heartbeat(
 ) -> Result<StreamAppendResult<LogTypes>, RPCError<LogTypes>> {
     let (append, body) = Append::of(request);
     if !body.is_empty() {
-        return Err(unreachable("a heartbeat carries no entries"));
+        return Err(unreachable("a heartbeat must not carry entries"));
     }
     let (term, committed) = (append.vote.term, append.committed);
     let Reply::Heartbeat {
@@ -161,7 +161,7 @@ async fn ask_heartbeat(
         out_of_space,
     } = ask(transport, target, Question::Heartbeat(append), deadline).await?
     else {
-        return Err(unreachable("another reply than to a heartbeat"));
+        return Err(unreachable("unexpected response to a heartbeat"));
     };
     if let Some(peer) = target.raft_id {
         transport.host.peer_out_of_space(peer, out_of_space);
@@ -218,7 +218,7 @@ impl NetVote<LogTypes> for Network {
                 }
                 Ok(reply.into())
             }
-            _ => Err(unreachable("another reply than to a vote")),
+            _ => Err(unreachable("unexpected response to a vote request")),
         }
     }
 
@@ -229,7 +229,7 @@ impl NetVote<LogTypes> for Network {
     ) -> Result<VoteResponse<LogTypes>, RPCError<LogTypes>> {
         match self.ask(Question::PreVote(rpc.into()), &option).await? {
             Reply::Vote(reply) => Ok(reply.into()),
-            _ => Err(unreachable("another reply than to a pre-vote")),
+            _ => Err(unreachable("unexpected response to a pre-vote request")),
         }
     }
 }
@@ -247,7 +247,7 @@ impl NetTransferLeader<LogTypes> for Network {
         };
         match self.ask(Question::TransferLeader(transfer), &option).await? {
             Reply::TransferLeader(reply) => Ok(reply.map_err(Into::into)),
-            _ => Err(unreachable("another reply than to a transfer")),
+            _ => Err(unreachable("unexpected response to a leadership transfer")),
         }
     }
 }

@@ -47,7 +47,7 @@ pub(crate) async fn receive(transport: &Arc<Transport>, mut connection: Connecti
             .reports
             .is_news(&peer, Subject::ReceivingSnapshot, &reason)
         {
-            tracing::warn!(%peer, %reason, "a snapshot is refused, and will be until this changes");
+            tracing::warn!(%peer, %reason, "rejected a snapshot; repeats with the same reason are not logged");
         }
     } else {
         transport.reports.is_settled(&peer, Subject::ReceivingSnapshot);
@@ -80,14 +80,14 @@ async fn receive_files(
         files,
     } = next(connection).await?.0
     else {
-        return Err(malformed("the snapshot was not announced"));
+        return Err(malformed("the transfer did not begin with a snapshot header"));
     };
     if connection.peer.raft_id.is_none_or(|peer| peer.0 != vote.node) {
-        return Err(malformed("the snapshot is another leader's"));
+        return Err(malformed("the sender is not the leader that the snapshot names"));
     }
     // openraft assumes this without checking.
     if last_log.is_none_or(|last_log| last_log.term > vote.term) {
-        return Err(malformed("the snapshot is of a later term than its leader"));
+        return Err(malformed("the snapshot has a later term than its leader"));
     }
     check_names(&files)?;
     let mut left_bytes = files
@@ -122,10 +122,10 @@ async fn receive_files(
                 return Err(malformed("a chunk is missing"));
             };
             if chunk.is_empty() || chunk.len() > CHUNK_BYTES || chunk.len() as u64 > left {
-                return Err(malformed("a chunk has a wrong size"));
+                return Err(malformed("a chunk has an invalid size"));
             }
             if crc32c::crc32c(&chunk) != checksum {
-                return Err(malformed("a chunk is damaged"));
+                return Err(malformed("a chunk does not match its checksum"));
             }
             left -= chunk.len() as u64;
             metric::snapshot_received_bytes(chunk.len());
@@ -136,10 +136,10 @@ async fn receive_files(
         sync(file, |reason| transport.host.disk_failed(reason)).await?;
     }
     let SnapshotFrame::End { digest: expected } = next(connection).await?.0 else {
-        return Err(malformed("the snapshot was not concluded"));
+        return Err(malformed("the transfer did not end with a digest"));
     };
     if digest.finish() != expected {
-        return Err(malformed("the snapshot is damaged"));
+        return Err(malformed("the snapshot does not match its digest"));
     }
     let directory = data.directory().to_owned();
     let directory = off_thread(move || File::open(directory)).await?;
@@ -213,7 +213,7 @@ fn check_names(files: &BTreeMap<String, u64>) -> io::Result<()> {
     if files.len() > FILES_LIMIT || !files.keys().all(|name| plain(name)) {
         return Err(io::Error::new(
             io::ErrorKind::InvalidData,
-            "the snapshot's file names are not acceptable",
+            "the snapshot has too many files, or an invalid file name",
         ));
     }
     Ok(())

@@ -59,7 +59,7 @@ impl RevocationLists {
         let mut lists = Vec::new();
         for encoded in &encoded {
             let (_, list) = CertificateRevocationList::from_der(encoded)
-                .map_err(|_| said(&"holds something that is not a revocation list"))?;
+                .map_err(|_| said(&"contains something that is not a revocation list"))?;
             let issuer = list.issuer();
             let mut namesakes = parsed_authorities
                 .iter()
@@ -71,14 +71,11 @@ impl RevocationLists {
                 && !namesakes.any(|authority| is_list_signed(&list, authority.public_key()))
             {
                 return Err(said(&format_args!(
-                    "the list of {issuer} is not signed by the authority of that name"
+                    "the list of {issuer} is not signed by the CA of that name"
                 )));
             }
-            let content = OwnedCertRevocationList::from_der(encoded).map_err(|error| {
-                said(&format_args!(
-                    "the list of {issuer} is of a kind that is not supported: {error}"
-                ))
-            })?;
+            let content = OwnedCertRevocationList::from_der(encoded)
+                .map_err(|error| said(&format_args!("the list of {issuer} is not supported: {error}")))?;
             lists.push((list, encoded, content));
         }
         lists.sort_by_key(|(list, ..)| std::cmp::Reverse(list.last_update()));
@@ -89,15 +86,16 @@ impl RevocationLists {
             let newest = of_its_name().find(|(list, ..)| is_list_signed(list, authority.public_key()));
             let remark = match newest {
                 None if of_its_name().next().is_some() => said(&format_args!(
-                    "has no list by one of the keys of {name}, which counts as having revoked nothing"
+                    "has no list for one of the keys of {name}, so none of that key's certificates count \
+                     as revoked"
                 )),
                 None => said(&format_args!(
-                    "has no list of {name}, which counts as having revoked nothing"
+                    "has no list of {name}, so none of its certificates count as revoked"
                 )),
                 Some((list, ..)) if list.next_update().is_some_and(|next| next < ASN1Time::now()) => {
                     said(&format_args!(
-                        "the list of {name} is out of date; what it revokes stays revoked, and what was revoked \
-                         since is not known"
+                        "the list of {name} is out of date; it still applies, but newer revocations are \
+                         unknown"
                     ))
                 }
                 Some(_) => continue,
@@ -298,7 +296,7 @@ mod tests {
             (&b""[..], "holds no revocation list"),
             (ours.pem().as_bytes(), "holds no revocation list"),
             (&[0x30, 1], "not a revocation list"),
-            (new.der(), "not signed by the authority"),
+            (new.der(), "not signed by the CA"),
         ] {
             let refused = read(content, &[&namesake]).unwrap_err();
             assert!(
@@ -341,7 +339,7 @@ mod tests {
             lists
                 .remarks
                 .concat()
-                .contains("no list by one of the keys of CN=ours")
+                .contains("no list for one of the keys of CN=ours")
         );
         for (issuer, serial, is_revoked) in [
             (&old, 1, true),

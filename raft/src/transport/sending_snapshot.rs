@@ -47,7 +47,9 @@ pub(crate) async fn send(
     step_deadline: Duration,
 ) -> Result<Vote, RPCError<LogTypes>> {
     if snapshot.snapshot.is_damaged() {
-        return Err(unreachable("the snapshot is damaged, and another is being taken"));
+        return Err(unreachable(
+            "the snapshot is damaged, and a new one is being taken",
+        ));
     }
     let connection = dial(transport, target, Lane::Snapshot)
         .await
@@ -66,7 +68,7 @@ pub(crate) async fn send(
                 .reports
                 .is_settled(&target.name, Subject::SendingSnapshot)
             {
-                tracing::info!(peer = %target.name, "a snapshot was taken after all");
+                tracing::info!(peer = %target.name, "a snapshot was accepted after earlier failures");
             }
             return Ok(vote);
         }
@@ -77,7 +79,7 @@ pub(crate) async fn send(
         .reports
         .is_news(&target.name, Subject::SendingSnapshot, &reason)
     {
-        tracing::warn!(peer = %target.name, %reason, "a snapshot was not sent; trying again");
+        tracing::warn!(peer = %target.name, %reason, "failed to send a snapshot; retrying");
     }
     drop(conversation);
     let refusal = error.get_ref().and_then(|source| source.downcast_ref());
@@ -99,12 +101,14 @@ async fn diagnose_rejected_snapshot(transport: &Transport, meta: SnapshotMeta, d
         return;
     }
     match transport.host.verify_own_snapshot(meta, data.clone()).await {
-        Ok(()) => tracing::warn!("the snapshot is whole here: its receiver's disk or memory seems to be bad"),
+        Ok(()) => tracing::warn!(
+            "the rejected snapshot is intact on this node; check the receiver's disk and memory"
+        ),
         Err(error) if error.kind() == io::ErrorKind::InvalidData => {
-            tracing::error!(%error, "the snapshot is bad; another one will be taken");
+            tracing::error!(%error, "the snapshot failed verification; a new one will be taken");
             data.report_disproved();
         }
-        Err(error) => tracing::warn!(%error, "the snapshot could not be looked at"),
+        Err(error) => tracing::warn!(%error, "the rejected snapshot could not be verified on this node"),
     }
 }
 
@@ -149,7 +153,9 @@ impl SnapshotSender {
         };
         match self.step(&end, Bytes::new()).await? {
             SnapshotAnswer::Done(vote) => Ok(vote.into()),
-            _ => Err(io::Error::other("the follower did not conclude the snapshot")),
+            _ => Err(io::Error::other(
+                "the follower did not confirm the snapshot's installation",
+            )),
         }
     }
 

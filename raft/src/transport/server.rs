@@ -89,12 +89,12 @@ fn refused(from: &str, fault: &ConnectError) {
     };
     match REPORTS.count(kind, Instant::now()) {
         Some(times) if kind == "certificate" => {
-            tracing::warn!(%from, reason = %fault, times, "a certificate was refused: it is none of a node here");
+            tracing::warn!(%from, reason = %fault, times, "a certificate was refused: it is not a valid node certificate of this cluster");
         }
         Some(times) => {
-            tracing::info!(%from, reason = %fault, times, "a connection ended before it proved to be a node's");
+            tracing::info!(%from, reason = %fault, times, "a connection ended before it authenticated as a node");
         }
-        None => tracing::debug!(%from, reason = %fault, "a connection was not let in"),
+        None => tracing::debug!(%from, reason = %fault, "a connection was rejected"),
     }
 }
 
@@ -310,7 +310,7 @@ async fn serve_appends(transport: &Arc<Transport>, connection: Connection) -> io
         in_force,
     } = connection;
     let Some(peer) = peer.raft_id else {
-        return Err(io::Error::other("a node without a Raft id sends no entries"));
+        return Err(io::Error::other("a node without a Raft ID cannot send entries"));
     };
     let window = Arc::new(Semaphore::new(APPEND_BYTES));
     let (outgoing, going) = mpsc::channel(4);
@@ -319,7 +319,9 @@ async fn serve_appends(transport: &Arc<Transport>, connection: Connection) -> io
         loop {
             let (AppendFrame { session, append }, body) = reader.read_while::<AppendFrame>(&in_force).await?;
             if append.vote.node != peer.0 {
-                return Err(io::Error::other("an append in another's name"));
+                return Err(io::Error::other(
+                    "an append names a different leader than its sender",
+                ));
             }
             if present.as_ref().is_none_or(|present| present.session != session) {
                 let Some(raft) = transport.host.raft() else {
@@ -355,7 +357,7 @@ async fn room<T, E>(waiting: impl Future<Output = Result<T, E>>) -> io::Result<T
         Ok(Err(_)) => Err(io::ErrorKind::BrokenPipe.into()),
         Err(_) => Err(io::Error::new(
             io::ErrorKind::TimedOut,
-            format!("no room for a request within {} s", ROOM_DEADLINE.as_secs()),
+            format!("no capacity for a request within {} s", ROOM_DEADLINE.as_secs()),
         )),
     }
 }

@@ -113,7 +113,7 @@ pub enum NameFault {
     #[error("the certificate cannot be parsed")]
     Malformed,
     /// It is no node certificate.
-    #[error("the certificate has no name conclave://CLUSTER/NODE: it is no node's")]
+    #[error("the certificate is not a node certificate: it has no name conclave://CLUSTER/NODE")]
     Missing,
     /// It has more than one node's name.
     #[error("the certificate has more than one name conclave://CLUSTER/NODE")]
@@ -472,7 +472,7 @@ impl ServerCertVerifier for NodeVerifier {
         _cert: &CertificateDer<'_>,
         _dss: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, TlsError> {
-        Err(TlsError::General("TLS 1.2 is not spoken here".into()))
+        Err(TlsError::General("TLS 1.2 is not supported".into()))
     }
 
     fn verify_tls13_signature(
@@ -514,7 +514,7 @@ impl ClientCertVerifier for NodeVerifier {
         _cert: &CertificateDer<'_>,
         _dss: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, TlsError> {
-        Err(TlsError::General("TLS 1.2 is not spoken here".into()))
+        Err(TlsError::General("TLS 1.2 is not supported".into()))
     }
 
     fn verify_tls13_signature(

@@ -120,8 +120,8 @@ mod tests {
         let nonce = entering.nonce().to_owned();
         for (share, progress, refusal) in [
             (&shares[0], 1, None),
-            (&shares[0], 1, Some("entered already")),
-            (&foreign[1], 1, Some("no share of the present")),
+            (&shares[0], 1, Some("already entered")),
+            (&foreign[1], 1, Some("does not belong to the current")),
             (&shares[3], 2, None),
         ] {
             let entered = entering.enter(again(share), HERE);

@@ -6,43 +6,43 @@ use crate::{PgpKeyError, SealError, SealedReason};
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum ShareError {
     /// The share belongs to a different key, or was altered.
-    #[error("this is no share of the present seal key")]
+    #[error("this unseal key does not belong to the current seal key")]
     WrongShare,
     /// The share was already submitted.
-    #[error("this share was entered already")]
+    #[error("this unseal key was already entered")]
     SameShare,
     /// The input does not have a share's length.
-    #[error("a share has 33 bytes, this has {bytes}")]
+    #[error("an unseal key must have 33 bytes, but this one has {bytes}")]
     Length { bytes: usize },
     /// The number of shares or the threshold is invalid.
     #[error("{0}")]
     Sharing(&'static str),
     /// The number of PGP keys differs from the number of shares.
-    #[error("there are {shares} shares, and {keys} PGP keys to encrypt them for: one each")]
+    #[error("{shares} shares need one PGP key each, but {keys} were given")]
     Holders { shares: u8, keys: usize },
     /// A share cannot be encrypted.
     #[error("a PGP key cannot be used: {0}")]
     PgpKey(#[from] PgpKeyError),
     /// The nonce does not identify the current attempt.
-    #[error("the nonce is not the present one, which is {present}")]
+    #[error("wrong nonce; the nonce of the current attempt is {present}")]
     Nonce { present: String },
     /// No attempt was started, or this node has since been restarted or sealed.
-    #[error("nothing was begun that this is for")]
+    #[error("no attempt is in progress on this node; start one first")]
     NotBegun,
     /// An attempt is already in progress.
-    #[error("it was begun already; cancel that first")]
+    #[error("an attempt is already in progress; cancel it first")]
     AlreadyBegun,
     /// The new shares were returned and must be verified.
-    #[error("the new shares were given out, and have to be verified with the nonce {nonce}")]
+    #[error("the new unseal keys were issued and must be verified with the nonce {nonce}")]
     AwaitsVerification { nonce: String },
     /// No new shares are awaiting verification.
-    #[error("there are no new shares to verify")]
+    #[error("no new unseal keys are awaiting verification")]
     NoVerification,
     /// The rekey cannot be canceled, because the new shares may have taken effect.
-    #[error("no majority of nodes said whether the new shares are in force: enter the same ones once more")]
+    #[error("no quorum confirmed whether the new unseal keys have taken effect; enter the same keys again")]
     Uncertain,
     /// The seal key was replaced through another node.
-    #[error("the seal key was replaced at another node meanwhile; begin again with its shares")]
+    #[error("the seal key was replaced through another node; start again with the new unseal keys")]
     KeyReplaced,
     /// The cluster has no keyring.
     #[error("the cluster is not initialised")]
@@ -51,7 +51,7 @@ pub enum ShareError {
     #[error("the cluster is initialised already")]
     AlreadyInitialised,
     /// The node does not have a Shamir seal.
-    #[error("this node is opened by a key file, not by shares")]
+    #[error("this node uses a key file, not unseal keys")]
     NotShared,
     /// The keyring could not be read or written.
     #[error(transparent)]

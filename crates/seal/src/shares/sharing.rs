@@ -14,11 +14,11 @@ impl Sharing {
     /// Validates the parameters.
     pub fn new(shares: u64, threshold: u64) -> Result<Self, ShareError> {
         let reason = match (shares, threshold) {
-            (0, _) => "there must be one share at least",
-            (256.., _) => "there can be 255 shares at most",
-            (_, 0) => "the threshold must be one share at least",
-            _ if threshold > shares => "the threshold is above the number of shares",
-            (2.., 1) => "of several shares two must be needed at least: else each alone is the key",
+            (0, _) => "the number of shares must be at least 1",
+            (256.., _) => "the number of shares must be at most 255",
+            (_, 0) => "the threshold must be at least 1",
+            _ if threshold > shares => "the threshold must not exceed the number of shares",
+            (2.., 1) => "with more than one share, the threshold must be at least 2",
             _ => {
                 let [shares, threshold] = [shares, threshold].map(|count| count as u8);
                 return Ok(Self { shares, threshold });
@@ -58,10 +58,10 @@ mod tests {
             );
         }
         for (shares, threshold, reason) in [
-            (0, 0, "one share at least"),
+            (0, 0, "shares must be at least 1"),
             (5, 0, "threshold must be"),
-            (3, 5, "above"),
-            (5, 1, "each alone"),
+            (3, 5, "must not exceed"),
+            (5, 1, "at least 2"),
             (256, 3, "255"),
             (u64::MAX, u64::MAX, "255"),
             (261, 5, "255"),

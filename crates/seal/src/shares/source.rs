@@ -15,7 +15,7 @@ impl SealSource for HeldByPeople {
     fn with_id(&self, id: &str) -> Result<Arc<dyn SealProvider>, SealedReason> {
         let another = || SealedReason::WrongSealKey {
             needed: id.to_owned(),
-            configured: "held in shares".to_owned(),
+            configured: "a Shamir seal".to_owned(),
         };
         Err(sharing_of(id).map_or_else(another, SealedReason::AwaitsShares))
     }

@@ -171,7 +171,7 @@ impl Shared {
             }
             Err(error) => {
                 if !self.ends.load(Ordering::Relaxed) {
-                    tracing::warn!(%error, "no space is allocated ahead for the log; it grows as it is written");
+                    tracing::warn!(%error, "failed to preallocate a log segment; it will grow as it is written");
                 }
                 // If this fails, the next start removes the file.
                 let _ = fs::remove_file(&unfinished);

@@ -53,7 +53,8 @@ impl Content {
             possible.ok_or_else(|| {
                 io::Error::new(
                     io::ErrorKind::InvalidInput,
-                    "entries follow one another in a log, and go at its ends; other values are small",
+                    "invalid log batch: entries must be consecutive and deleted only at either end, and \
+                     other values must be small",
                 )
             })?;
         }

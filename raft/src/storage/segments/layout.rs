@@ -56,7 +56,7 @@ impl Layout {
         match log {
             Some(log) if text == says_segments(log) => Ok(Self::Segments { log }),
             None if text.starts_with(OWN) && !text.starts_with(SEGMENTS) => {
-                refused(": a later version of conclave has written this log: start that one")
+                refused(": a later version of conclave wrote this log; start that version instead")
             }
             _ => refused(" is damaged: refusing to start, because acknowledged entries would be lost"),
         }

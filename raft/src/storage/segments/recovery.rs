@@ -57,7 +57,7 @@ pub(super) fn recover(directory: &Path, log: u32) -> io::Result<RecoveredLog> {
         let frames = Frames::read(log, number, &bytes, &mut content);
         let frames = frames.map_err(|at| damage(segment.path(), at))?;
         if frames.is_torn {
-            tracing::warn!(file = %segment.path().display(), offset = frames.end, "cut off the torn tail of the log");
+            tracing::warn!(file = %segment.path().display(), offset = frames.end, "truncated the torn tail of the log");
         }
         let is_closed = frames.is_closed;
         let read = Some(LoadedSegment {
@@ -197,8 +197,9 @@ fn damage(path: &Path, at: impl std::fmt::Display) -> io::Error {
     io::Error::new(
         io::ErrorKind::InvalidData,
         format!(
-            "{} is damaged at byte {at}, and later writes follow: refusing to start, because acknowledged entries \
-             would be lost. Set this data directory aside; the node then joins again as new",
+            "{} is damaged at byte {at}, and later writes follow: refusing to start, because acknowledged \
+             entries would be lost. Move this data directory aside; the node then rejoins under a new \
+             Raft ID",
             path.display()
         ),
     )
@@ -216,8 +217,9 @@ fn emptied(directory: &Path, number: u32) -> io::Error {
     io::Error::new(
         io::ErrorKind::InvalidData,
         format!(
-            "{} held synced writes and is now empty or missing: refusing to start, because acknowledged entries \
-             would be lost. Set this data directory aside; the node then joins again as new",
+            "{} held synced writes and is now empty or missing: refusing to start, because acknowledged \
+             entries would be lost. Move this data directory aside; the node then rejoins under a new \
+             Raft ID",
             path_of(directory, number).display()
         ),
     )

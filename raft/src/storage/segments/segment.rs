@@ -85,7 +85,7 @@ pub(super) fn remove(directory: &Path, number: u32) {
     let path = path_of(directory, number);
     if let Err(error) = fs::remove_file(&path) {
         // The next start tries again.
-        tracing::warn!(file = %path.display(), %error, "a part of the log that is not needed any more stays");
+        tracing::warn!(file = %path.display(), %error, "failed to delete an obsolete log segment");
     }
 }
 

@@ -27,7 +27,7 @@ const BATCH_BYTES: usize = 1024 * 1024;
 
 /// Copies what RocksDB holds into new segments, durably.
 pub(super) fn copy_from_rocksdb(directory: &Path, sizes: Sizes, log: u32) -> io::Result<()> {
-    tracing::info!(directory = %directory.display(), "taking over the log of an earlier version");
+    tracing::info!(directory = %directory.display(), "migrating the log from RocksDB to segment files");
     check_space(directory)?;
     cut_torn_tail(directory)?;
     let refused = |error| refused(directory, &error);
@@ -141,8 +141,8 @@ fn check_space(directory: &Path) -> io::Result<()> {
         return Ok(());
     }
     let reason = format!(
-        "{}: this version stores the log anew, which takes {needed} bytes for a moment, and {free} are free: make room, \
-         or start the version before",
+        "{}: migrating the log from RocksDB temporarily needs {needed} bytes, but only {free} are free; \
+         free some space, or start the previous version",
         directory.display()
     );
     Err(io::Error::new(io::ErrorKind::StorageFull, reason))

@@ -157,7 +157,7 @@ impl Writer {
     /// be synced before the next is written.
     fn roll_over(&mut self) -> io::Result<()> {
         let number = self.segment.number.checked_add(1);
-        let number = number.ok_or_else(|| io::Error::other("the log has had too many segments"))?;
+        let number = number.ok_or_else(|| io::Error::other("the log has run out of segment numbers"))?;
         let (next, is_prepared) = self.ahead.take(number)?;
         self.append(&mut Frame::of(&[Record::End])?)?;
         if self.sizes.segment_bytes.saturating_sub(self.at) > self.sizes.segment_bytes / Self::LEFT_SHARE {
@@ -210,7 +210,7 @@ impl Writer {
                 let value_at = u32::try_from(records_at + value_at).ok()?;
                 content.take_in(&record, self.segment.number, value_at)
             });
-            taken.ok_or_else(|| io::Error::other("the log's content is not what was written to it"))?;
+            taken.ok_or_else(|| io::Error::other("a written frame is inconsistent with the log's index"))?;
         }
         Ok(())
     }
