@@ -120,7 +120,7 @@ async fn a_disk_of_another_cluster_is_rejected() {
     assert!(!cluster.wait_for_end(follower).await.success());
     let log = fs::read_to_string(&cluster.node(follower).log).expect("its log");
     assert!(
-        log.contains("refusing another's disk"),
+        log.contains("use this node's own data directory"),
         "the node did not log why it exited"
     );
 }

@@ -26,7 +26,7 @@ async fn a_rolling_restart_fails_no_write() {
         cluster.stop(node).await;
         let log = std::fs::read_to_string(&cluster.node(node).log).expect("its log");
         assert!(
-            !log.contains("leadership was not handed over"),
+            !log.contains("failed to transfer leadership"),
             "node {node} is still the leader"
         );
         load.wait_for_more(100).await;
@@ -48,7 +48,7 @@ async fn a_rolling_restart_fails_no_write() {
     for node in 0..cluster.len() {
         cluster.stop(node).await;
         let log = std::fs::read_to_string(&cluster.node(node).log).expect("its log");
-        assert!(log.contains("handed leadership over before stopping"), "{log}");
+        assert!(log.contains("transferred leadership before stopping"), "{log}");
         assert!(!log.contains("halted"), "node {node} was only stopped:\n{log}");
         // openraft would repeat this many times a second while a node is down.
         assert!(!log.contains("sending error to RaftCore"), "{log}");

@@ -290,7 +290,7 @@ async fn a_node_does_not_sign_a_conflicting_history() {
     assert_eq!(refused.status.code(), Some(5), "{refused:?}");
     let said = String::from_utf8_lossy(&refused.stderr);
     assert!(
-        said.contains("0 of the 1 whose keys are given signed it"),
+        said.contains("0 of the 1 signers whose keys were given signed it"),
         "{said}"
     );
     let url = format!(
@@ -533,7 +533,7 @@ async fn the_content_of_an_archive_directory_is_not_trusted() {
         let refused = auditor.cluster.run(&archive);
         let said = String::from_utf8_lossy(&refused.stderr).into_owned();
         assert!(
-            !refused.status.success() && said.contains("nothing can follow it"),
+            !refused.status.success() && said.contains("cannot append to the archive"),
             "{said}"
         );
     }

@@ -560,7 +560,7 @@ async fn invalid_cluster_traffic(cluster: &TestCluster) {
     let node = cluster.node(0);
     let logged = || {
         let log = std::fs::read_to_string(&node.log).expect("the node's log");
-        log.matches("before it proved to be a node's").count()
+        log.matches("before it authenticated as a node").count()
     };
     let (logged_before, began) = (logged(), Instant::now());
     for number in 0..100 {

@@ -110,7 +110,7 @@ async fn a_partial_import_resumes_and_differing_secrets_are_kept() {
     let refused = setec.import(&cluster, &cluster.administrator(), &["--dry-run"]);
     assert_eq!(refused.status.code(), Some(4), "{refused:?}");
     assert!(
-        printed(&refused).contains("you may not read it there"),
+        printed(&refused).contains("you may not read it at the source"),
         "{refused:?}"
     );
     drop(setec);
@@ -222,7 +222,7 @@ async fn an_unreadable_source_is_reported_with_the_reason() {
     let refused = setec.import(&cluster, &cluster.administrator(), &[]);
     assert_eq!(refused.status.code(), Some(4), "{refused:?}");
     assert!(
-        complaint(&refused).contains("does not know this machine"),
+        complaint(&refused).contains("cannot identify this host"),
         "{refused:?}"
     );
 }

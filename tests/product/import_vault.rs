@@ -152,7 +152,7 @@ async fn a_mount_is_imported_with_its_history() {
     require(true).await;
     let again = run(&new, &mover, &old.api(0), there.token(), Some(&old), &["--json"]).await;
     require(false).await;
-    let left_out = "delete_version_after were left out";
+    let left_out = "delete_version_after were not copied";
     assert!(printed(&again).contains(left_out), "{again:?}");
     assert!(!printed(&moved).contains(left_out), "{moved:?}");
     assert_eq!(again.status.code(), Some(5), "{again:?}");
@@ -187,16 +187,16 @@ async fn a_mount_is_imported_with_its_history() {
     let later = import(&["--json"]).await;
     assert_eq!(later.status.code(), Some(5), "{later:?}");
     assert!(
-        printed(&later).contains(r#"policy \"default\" has another text"#),
+        printed(&later).contains(r#"policy \"default\" differs at the source"#),
         "{later:?}"
     );
-    assert!(!printed(&moved).contains("another text"), "{moved:?}");
+    assert!(!printed(&moved).contains("differs at the source"), "{moved:?}");
     for (name, expected) in [
         ("large", "copied"),
-        ("shared", "another text"),
-        ("auth/approle/batch", "is not here as it is there"),
+        ("shared", "a different text"),
+        ("auth/approle/batch", "which differs in Conclave"),
         ("auth/approle/web", "alike"),
-        ("default", "it grants more here"),
+        ("default", "it grants more in Conclave"),
     ] {
         let told = outcome(&later, name).to_string();
         assert!(told.contains(expected), "{name}: {told}");
@@ -279,7 +279,7 @@ async fn a_namespace_is_imported_with_its_mount() {
     let without = import(&[]).await;
     for (output, is_said) in [(&tried, false), (&moved, false), (&without, true)] {
         assert_eq!(
-            printed(output).contains("removed or renamed there"),
+            printed(output).contains("removed or renamed at the source"),
             is_said,
             "{output:?}"
         );
@@ -364,7 +364,7 @@ async fn server_failures_are_reported_and_the_import_resumes() {
     bao.now().silent = true;
     ended(&import(&[]).await, 6, "unavailable");
     bao.now().silent = false;
-    ended(&import(&["--mount", "pki"]).await, 5, "no key/value store");
+    ended(&import(&["--mount", "pki"]).await, 5, "not a KV mount");
     ended(&import(&["--mount", "nothing"]).await, 3, "shows no mount");
 
     // The source is busy for a while and then disconnects midway. Copied secrets are not read again.
@@ -396,7 +396,7 @@ async fn server_failures_are_reported_and_the_import_resumes() {
     // If the token expires midway, the import stops instead of reporting the remaining secrets as unreadable.
     bao.now().hidden = vec!["metadata/app-18", "lookup-self"];
     bao.now().knows_token = 1;
-    ended(&import(&[]).await, 4, "lives no longer");
+    ended(&import(&[]).await, 4, "has expired or was revoked");
     bao.now().hidden = Vec::new();
 
     // A value that is briefly missing does not use up its version number.
@@ -562,7 +562,7 @@ async fn a_real_server_is_imported() {
     assert!(again.status.success(), "{again:?}");
     assert!(printed(&again).contains("copied: 0"), "{again:?}");
     for absent in [
-        "another text",
+        "differs at the source",
         "default-ceiling",
         "not checked against their entities",
     ] {
@@ -582,7 +582,7 @@ async fn a_real_server_is_imported() {
     there.ask("POST", &entity, json!({"disabled": true})).await;
     let as_root = run(&new, &administrator, &there.address, "root", None, &[]).await;
     assert_eq!(as_root.status.code(), Some(5), "{as_root:?}");
-    for expected in ["its entity is disabled", "auth/unused was left out", "old/ (kv)"] {
+    for expected in ["its entity is disabled", "auth/unused was skipped", "old/ (kv)"] {
         assert!(printed(&as_root).contains(expected), "{as_root:?}");
     }
 

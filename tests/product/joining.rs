@@ -210,7 +210,7 @@ async fn a_device_joins_with_one_command_and_works_until_it_is_deleted() {
     // Once its deletion is acknowledged, the device is denied and does not rejoin automatically.
     let device = joined["device"].as_str().expect("an id");
     cluster.succeed(&["devices", "delete", device]);
-    refused(&cluster.run(&["devices", "delete", device]), 3, "no such machine");
+    refused(&cluster.run(&["devices", "delete", device]), 3, "no such device");
     refused(&cluster.run(&["keys", "delete", device]), 3, "no such key");
     refused(&build.run(&["get", "ci/token"]), 4, "");
     refused(&build.run(&["join", "--stay"]), 4, "");

@@ -409,8 +409,8 @@ async fn invalid_stream_requests_are_rejected_and_pruning_is_reported() {
     for (query, said) in [
         ("after=x", "after: must be a number"),
         ("after=99999999", "after: the last event has the number "),
-        ("after=1&since_ms=2", "since_ms: does not go with after"),
-        ("action=fetch", "action: is not one that is recorded"),
+        ("after=1&since_ms=2", "since_ms: cannot be combined with after"),
+        ("action=fetch", "action: is not a known value"),
         ("since=1", "since: is not known"),
     ] {
         let answer = send(listener.get(0, &format!("{AUDIT}?{query}")))

@@ -407,7 +407,7 @@ mod tests {
 
     #[test]
     fn a_node_that_waits_for_the_cluster_says_what_helps() {
-        let help = "`conclave cluster replace` lets it in at once";
+        let help = "run `conclave cluster replace` to admit it now";
         let waiting = SealStatus {
             sealed: true,
             waits_for: Some(help.to_owned()),

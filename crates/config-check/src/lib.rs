@@ -1119,8 +1119,8 @@ key_file = "seal.key"
         let (_, findings) = check(&path, &[]);
         let mut findings = findings.iter().filter(|finding| finding.key.starts_with("tls."));
         for (key, said) in [
-            ("tls.client_authority", "a TRUSTED CERTIFICATE is left out"),
-            ("tls.client_authority", "ends a block that does not begin"),
+            ("tls.client_authority", "a TRUSTED CERTIFICATE was skipped"),
+            ("tls.client_authority", "a stray -----END line"),
             ("tls.client_authority", "is not a CA; it is ignored"),
             ("tls.api_private_key", "the key before it is used"),
         ] {

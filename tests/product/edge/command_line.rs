@@ -118,7 +118,7 @@ async fn verified_at_a_terminal(cluster: &TestCluster) {
     let arguments = ["cluster", "verify", "--wait-s", "60"];
     let (shown, code) = Terminal::run(cluster, &arguments).await.end().await;
     assert_eq!(code, 0, "{shown}");
-    for expected in ["every node rescans its state", "scanned", "All nodes agree."] {
+    for expected in ["scanning every node's state", "scanned", "All nodes agree."] {
         assert!(shown.contains(expected), "{expected} is not in:\n{shown}");
     }
 }
@@ -340,7 +340,7 @@ async fn dev_at_a_terminal() {
     )
     .await;
     dev.wait_for("Ctrl-C stops all nodes.").await;
-    assert!(dev.shown.contains("ALL RIGHTS"), "{}", dev.shown);
+    assert!(dev.shown.contains("ALL PERMISSIONS"), "{}", dev.shown);
     let announced: Value =
         serde_json::from_slice(&fs::read(folder.join("dev.json")).expect("dev.json")).expect("JSON");
     let pid = announced["nodes"][0]["pid"].as_i64().expect("a process id");

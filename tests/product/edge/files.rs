@@ -65,7 +65,7 @@ async fn every_ca_in_a_bundle_is_loaded_whatever_its_formatting() {
         "{errors:?}"
     );
     let told = cluster.succeed(&["status"]);
-    assert!(told.contains("the client authorities are old: "), "{told}");
+    assert!(told.contains("the client CAs were not reloaded: "), "{told}");
     client(&cluster, &their_client)
         .health()
         .await
@@ -93,7 +93,7 @@ async fn a_bad_api_certificate_does_not_block_reloading_client_cas() {
     assert!(refused.is_err(), "the old CA is still active: {refused:?}");
     eventually("the log says what was not reloaded", PATIENCE, async || {
         let log = requests::log(&cluster, 0);
-        let is_said = log.contains("the API's certificate and key are old: ");
+        let is_said = log.contains("the API's certificate and key were not reloaded: ");
         if is_said { Ok(()) } else { Err(log) }
     })
     .await;
@@ -106,8 +106,8 @@ async fn reloading_empty_or_missing_grants_causes_no_lockout() {
     let whole = fs::read_to_string(&grants).expect("the grants");
     let before = cluster.status(0).await.expect("a status").grants_digest;
     for (left, named) in [
-        (Some(""), "any right"),
-        (Some("# a template gave nothing\n"), "any right"),
+        (Some(""), "every principal"),
+        (Some("# a template gave nothing\n"), "every principal"),
         (Some(&whole[..whole.len() / 2]), "grants.toml:"),
         (None, "No such file"),
     ] {
@@ -152,14 +152,14 @@ async fn reloading_empty_or_missing_grants_causes_no_lockout() {
         .await;
     }
     let log = requests::log(&cluster, 0);
-    assert!(log.contains("give nobody the right `operate`"), "{log}");
+    assert!(log.contains("no principal has the permission `operate`"), "{log}");
     // Empty or missing grants only cause a warning. A file that appears later is loaded automatically.
     cluster.stop(0).await;
     fs::write(&grants, "").expect("the grants");
     let checked = check(&cluster);
     assert!(checked.status.success(), "{checked:?}");
     assert!(
-        text(&checked.stdout).contains("gives nobody any right"),
+        text(&checked.stdout).contains("grants no permission to anyone"),
         "{checked:?}"
     );
     fs::remove_file(&grants).expect("the grants file exists");
@@ -172,7 +172,7 @@ async fn reloading_empty_or_missing_grants_causes_no_lockout() {
     cluster.spawn(0);
     eventually("the node warns about the missing grants", PATIENCE, async || {
         let log = requests::log(&cluster, 0);
-        let warned = log.contains("nobody has rights until it is read");
+        let warned = log.contains("no grants apply until the file can be loaded");
         if warned { Ok(()) } else { Err(log) }
     })
     .await;

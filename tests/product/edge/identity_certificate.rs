@@ -145,7 +145,7 @@ async fn certificates_that_fail_the_handshake(cluster: &TestCluster) {
         ("no name", "has no URI", made(cluster, "nameless", |_| {})),
         (
             "a node's name from the client CA",
-            "a node's certificate is no client's",
+            "a node certificate cannot be used as a client certificate",
             made(cluster, "posing", |params| {
                 params.subject_alt_names = vec![uri("conclave://dev/node-1"), spiffe()];
             }),
@@ -161,7 +161,7 @@ async fn certificates_that_fail_the_handshake(cluster: &TestCluster) {
         ),
         (
             "a server's",
-            "not made for clients",
+            "lacks the extended key usage clientAuth",
             made(cluster, "server", |params| {
                 params.subject_alt_names = vec![spiffe()];
                 params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
@@ -240,7 +240,7 @@ async fn without_a_certificate(cluster: &TestCluster) {
     );
     let refused = requests::metric(cluster, 0, "conclave_unidentified_callers_total").await - counted;
     assert_eq!(refused, 43.0);
-    requests::logs(cluster, 0, "no client certificate was shown").await;
+    requests::logs(cluster, 0, "no client certificate was presented").await;
     // Allow for status requests, ticks and earlier aggregated denials, but not for these 43 denials.
     let now = cluster.status(0).await.expect("a status").last_log_index;
     assert!(now <= entries.map(|index| index + 20), "{entries:?} to {now:?}");

@@ -238,7 +238,7 @@ async fn unidentified_callers_are_denied_logged_and_counted() {
     );
     let control = caller(cluster);
     says(cluster, &control, "list", json!({}), 403).await;
-    requests::logs(cluster, 0, "the Tailscale daemon's answer cannot be used").await;
+    requests::logs(cluster, 0, "the Tailscale daemon's response is invalid").await;
 
     // The daemon's status may be cached for ten seconds.
     daemon.names(
@@ -248,7 +248,7 @@ async fn unidentified_callers_are_denied_logged_and_counted() {
     for (status, reason) in [
         (
             running(&["100.64.0.1"], true),
-            "did not come in through the tailnet",
+            "did not arrive through the tailnet",
         ),
         (
             json!({"BackendState": "Stopped", "TUN": true, "TailscaleIPs": ["127.0.0.1"]}),
@@ -288,7 +288,7 @@ async fn unidentified_callers_are_denied_logged_and_counted() {
     drop(daemon);
     let gone = caller(cluster);
     says(cluster, &gone, "get", json!({"Name": "dev/a"}), 403).await;
-    requests::logs(cluster, 0, "tailscaled.sock cannot be asked").await;
+    requests::logs(cluster, 0, "cannot query the Tailscale daemon at").await;
     // Certificates need no daemon.
     assert!(cluster.client().info("dev/a").await.is_ok());
 

@@ -105,7 +105,7 @@ async fn types(scaleway: &Scaleway, secret: &Value) {
     for (field, wrong, reason, words) in [
         ("name", Value::Null, "required", "a name"),
         ("type", json!("password"), "unknown", "basic_credentials"),
-        ("type", json!(1), "format", "a text"),
+        ("type", json!(1), "format", "a string"),
         ("protected", json!("yes"), "format", "true or false"),
         ("project_id", Value::Null, "required", project),
         ("project_id", json!("default"), "format", project),

@@ -43,7 +43,7 @@ async fn check_tokens_do_not_escalate(cluster: &TestCluster, tailnet: &Tailnet) 
         assert_eq!(created.status, status, "{body}: {}", created.text());
         if status == 403 {
             // Updating an existing client cannot escalate either.
-            refused(&token.put(&path(&made), body).await, 403, "than his own");
+            refused(&token.put(&path(&made), body).await, 403, "that the caller has");
         }
     }
     // The token cannot give another device a tag that it lacks itself.

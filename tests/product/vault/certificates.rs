@@ -270,7 +270,7 @@ async fn a_revoked_certificate_cannot_log_in() {
     log_in(&by_listed.at(2), None).await.expect(200);
     let url = json!({"url": "https://ca.example/list"});
     let refused = root.post("auth/cert/crls/ours", url).await.expect(400);
-    assert!(refused.text().contains("nodes fetch no lists"));
+    assert!(refused.text().contains("nodes do not fetch CRLs"));
 
     // A certificate that the cluster revoked is rejected everywhere.
     let file = stolen.certificate.to_str().expect("a path in UTF-8");

@@ -88,11 +88,11 @@ async fn assert_uninitialized(cluster: &TestCluster, stranger: &Vault) {
         ),
         (
             json!({"secret_shares": 3, "secret_threshold": 2, "pgp_keys": ["a", "b"]}),
-            "3 are wanted, and there are 2 keys",
+            "3 shares were requested, but 2 keys were given",
         ),
         (
             json!({"secret_shares": 1, "secret_threshold": 1, "root_token_pgp_key": "bm8ga2V5"}),
-            "root_token_pgp_key: key 1: it is no public key",
+            "root_token_pgp_key: key 1: it is not a binary public key",
         ),
         (
             json!({"secret_shares": 1, "secret_threshold": 1, "recovery_shares": 5}),
@@ -189,10 +189,10 @@ async fn a_node_unseals_with_three_keys(node: &Vault, keys: &[String]) {
     let (first, nonce) = progress(json!({"key": keys[0], "migrate": false})).await;
     assert!(first == 1 && !nonce.is_empty());
     for (wrong, reason) in [
-        (json!({"key": keys[0]}), "entered already"),
-        (json!({"key": keys[0][2..]}), "has 33 bytes, this has 32"),
+        (json!({"key": keys[0]}), "already entered"),
+        (json!({"key": keys[0][2..]}), "must have 33 bytes, but this one has 32"),
         // An unseal key of another cluster would look like this.
-        (json!({"key": "07".repeat(33)}), "no share of the present"),
+        (json!({"key": "07".repeat(33)}), "does not belong to the current"),
         (
             json!({"key": "no key"}),
             "'key' must be a valid hex or base64 string",
@@ -304,7 +304,7 @@ async fn generate_root_with_unseal_keys(root: &Vault, keys: &[String]) {
             .json();
         let otp = otp.unwrap_or_else(|| begun["otp"].as_str().expect("a text"));
         let nonce = &begun["nonce"];
-        says(&root.post(&attempt, json!({})).await, 400, "begun already");
+        says(&root.post(&attempt, json!({})).await, 400, "already in progress");
         let enter = async |holder: usize, key: &str, nonce: &Value| {
             let share = json!({"key": key, "nonce": nonce});
             share_holders[holder].post(&update, share).await
@@ -313,7 +313,7 @@ async fn generate_root_with_unseal_keys(root: &Vault, keys: &[String]) {
         for (holder, key) in keys[..2].iter().enumerate() {
             enter(holder, key, nonce).await.expect(200);
         }
-        says(&enter(2, &keys[0], nonce).await, 400, "entered already");
+        says(&enter(2, &keys[0], nonce).await, 400, "already entered");
         assert_eq!(read(root, &attempt).await["progress"], 2);
         let made = enter(2, &keys[3], nonce).await.expect(200).json();
         assert_eq!(made["complete"], true);
@@ -379,11 +379,11 @@ async fn replaced(root: &Vault, keys: &[String]) -> Vec<String> {
         ),
         (
             json!({"secret_shares": 1, "secret_threshold": 1, "backup": true}),
-            "backup: shares are kept nowhere",
+            "backup: unseal keys are never stored",
         ),
         (
             json!({"secret_shares": 1, "secret_threshold": 1, "after_leak": true}),
-            "after_leak: it wants `require_verification`",
+            "after_leak: it requires `require_verification`",
         ),
     ] {
         says(&root.post(init, wrong).await, 400, named);
@@ -408,7 +408,7 @@ async fn replaced(root: &Vault, keys: &[String]) -> Vec<String> {
     says(
         &ask(root, "sys/unseal", json!({"key": keys[0]})).await,
         400,
-        "no share of the present",
+        "does not belong to the current",
     );
     open(root, &new).await;
     says(
@@ -473,7 +473,7 @@ async fn rekey_with_verification(root: &Vault, keys: &[String]) -> Vec<String> {
         let entered = json!({"key": key, "nonce": restarted["nonce"]});
         ask(root, "sys/rotate/root/verify", entered).await
     };
-    says(&verify(&keys[0]).await, 400, "no share of the present");
+    says(&verify(&keys[0]).await, 400, "does not belong to the current");
     for key in &new[..2] {
         verify(key).await.expect(200);
     }
@@ -526,15 +526,15 @@ async fn a_cluster_with_a_key_file_reports_its_seal_type() {
     says(
         &ask(&root, "sys/unseal", json!({"key": "a"})).await,
         400,
-        "a key file opens this node",
+        "this node is unsealed by a key file",
     );
     for path in ["sys/rekey/init", "sys/generate-root/attempt"] {
         says(
             &root.post(path, shares.clone()).await,
             400,
-            "a key file opens this cluster",
+            "this cluster is unsealed by a key file",
         );
-        says(&root.get(path).await, 400, "a key file opens this cluster");
+        says(&root.get(path).await, 400, "this cluster is unsealed by a key file");
     }
     let leader = read(&root, "sys/leader").await;
     assert_eq!(

@@ -478,7 +478,7 @@ async fn an_envelope_that_names_another_seal_key_does_not_seal_the_node() {
             .wait(|status| {
                 let warning = status.warning.as_ref();
                 status.sealed.is_some()
-                    || warning.is_some_and(|warning| warning.contains("puts the keyring back"))
+                    || warning.is_some_and(|warning| warning.contains("is restoring the keyring"))
             })
             .await;
         assert_eq!(status.sealed, None);

@@ -233,9 +233,9 @@ async fn only_enough_valid_shares_unseal_a_node() {
     let changed = Share::read(&changed).unwrap();
     assert_eq!(progress(&enter(&first, &shares[0]).await.unwrap()), 1);
     for (share, refused) in [
-        (&foreign[1], "no share of the present"),
-        (&changed, "no share of the present"),
-        (&shares[0], "entered already"),
+        (&foreign[1], "does not belong to the current"),
+        (&changed, "does not belong to the current"),
+        (&shares[0], "already entered"),
     ] {
         let error = enter(&first, share).await.unwrap_err().to_string();
         assert!(error.contains(refused), "{error}");

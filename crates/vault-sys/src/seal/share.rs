@@ -169,9 +169,9 @@ mod tests {
         }
         let digits = |count: usize| "ab".repeat(count);
         for (text, why) in [
-            (digits(32), "this has 32"),
-            (digits(34), "this has 34"),
-            (STANDARD.encode([7; 40]), "this has 40"),
+            (digits(32), "this one has 32"),
+            (digits(34), "this one has 34"),
+            (STANDARD.encode([7; 40]), "this one has 40"),
             ("no share".to_owned(), "valid hex or base64"),
             (digits(33).replace('a', "+"), ""),
         ] {
