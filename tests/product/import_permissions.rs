@@ -172,7 +172,7 @@ async fn no_role_gains_a_permission_and_everything_left_behind_is_named() {
         .await;
     let text = printed(&import(&[]).await);
     for expected in [
-        "it may grant more in Conclave: the source's policy \"default\" restricts it",
+        "it may grant more here: the policy \"default\" restricts it",
         "Not copied, secrets engines: other/ (kv)",
         "Not copied, auth methods: userpass/ (userpass)",
         "Not copied, groups: contractors, members",

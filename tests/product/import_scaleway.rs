@@ -105,7 +105,7 @@ async fn a_project_is_imported_with_its_history() {
     assert!(again.status.success(), "{again:?}");
     assert_eq!(outcome(&again, "app/api")["versions"], json!([4]));
     assert_eq!(outcome(&again, "empty")["outcome"], "alike");
-    assert!(printed(&again).contains("removed or renamed at the source"), "{again:?}");
+    assert!(printed(&again).contains("removed or renamed there"), "{again:?}");
     assert_eq!(here.data(id(api_here), "latest").await, b"four");
 
     // A version's description follows the source until it is changed at the destination.

@@ -110,7 +110,7 @@ async fn a_partial_import_resumes_and_differing_secrets_are_kept() {
     let refused = setec.import(&cluster, &cluster.administrator(), &["--dry-run"]);
     assert_eq!(refused.status.code(), Some(4), "{refused:?}");
     assert!(
-        printed(&refused).contains("you may not read it at the source"),
+        printed(&refused).contains("you may not read it there"),
         "{refused:?}"
     );
     drop(setec);

@@ -152,7 +152,7 @@ async fn a_mount_is_imported_with_its_history() {
     require(true).await;
     let again = run(&new, &mover, &old.api(0), there.token(), Some(&old), &["--json"]).await;
     require(false).await;
-    let left_out = "delete_version_after were not copied";
+    let left_out = "delete_version_after were left out";
     assert!(printed(&again).contains(left_out), "{again:?}");
     assert!(!printed(&moved).contains(left_out), "{moved:?}");
     assert_eq!(again.status.code(), Some(5), "{again:?}");
@@ -187,16 +187,16 @@ async fn a_mount_is_imported_with_its_history() {
     let later = import(&["--json"]).await;
     assert_eq!(later.status.code(), Some(5), "{later:?}");
     assert!(
-        printed(&later).contains(r#"policy \"default\" differs at the source"#),
+        printed(&later).contains(r#"policy \"default\" has another text"#),
         "{later:?}"
     );
-    assert!(!printed(&moved).contains("differs at the source"), "{moved:?}");
+    assert!(!printed(&moved).contains("another text"), "{moved:?}");
     for (name, expected) in [
         ("large", "copied"),
-        ("shared", "a different text"),
-        ("auth/approle/batch", "which differs in Conclave"),
+        ("shared", "another text"),
+        ("auth/approle/batch", "is not here as it is there"),
         ("auth/approle/web", "alike"),
-        ("default", "it grants more in Conclave"),
+        ("default", "it grants more here"),
     ] {
         let told = outcome(&later, name).to_string();
         assert!(told.contains(expected), "{name}: {told}");
@@ -279,7 +279,7 @@ async fn a_namespace_is_imported_with_its_mount() {
     let without = import(&[]).await;
     for (output, is_said) in [(&tried, false), (&moved, false), (&without, true)] {
         assert_eq!(
-            printed(output).contains("removed or renamed at the source"),
+            printed(output).contains("removed or renamed there"),
             is_said,
             "{output:?}"
         );
@@ -562,7 +562,7 @@ async fn a_real_server_is_imported() {
     assert!(again.status.success(), "{again:?}");
     assert!(printed(&again).contains("copied: 0"), "{again:?}");
     for absent in [
-        "differs at the source",
+        "another text",
         "default-ceiling",
         "not checked against their entities",
     ] {
@@ -582,7 +582,7 @@ async fn a_real_server_is_imported() {
     there.ask("POST", &entity, json!({"disabled": true})).await;
     let as_root = run(&new, &administrator, &there.address, "root", None, &[]).await;
     assert_eq!(as_root.status.code(), Some(5), "{as_root:?}");
-    for expected in ["its entity is disabled", "auth/unused was skipped", "old/ (kv)"] {
+    for expected in ["its entity is disabled", "auth/unused was left out", "old/ (kv)"] {
         assert!(printed(&as_root).contains(expected), "{as_root:?}");
     }
 
@@ -659,7 +659,7 @@ async fn wrong_requests_change_nothing(cluster: &TestCluster) {
         (
             json!({"versions": [{"version": 1, "state": "deleted", "value": "YQ=="}]}),
             400,
-            "can be read",
+            "readable version",
         ),
         (json!({"versions": [], "secret": "a\n"}), 400, "control character"),
         (json!({"versions": [], "mount": "nowhere"}), 404, "mounted"),

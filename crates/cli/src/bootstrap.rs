@@ -51,9 +51,7 @@ pub fn find(source: &Source, format: Format) -> Result<Option<(Founder, Configur
         Some(cluster_id) => {
             let cluster_id = cluster_id.to_string();
             format.print(&json!({"cluster_id": cluster_id}), || {
-                format!(
-                    "completed an interrupted run: cluster {cluster_id} is bootstrapped on this node\n{NEXT}"
-                )
+                format!("an earlier run is finished: cluster {cluster_id} is founded on this node\n{NEXT}")
             })?;
             Ok(None)
         }
@@ -78,18 +76,17 @@ pub fn report(
     });
     format.print(&printed, || {
         let mut text = format!(
-            "cluster {cluster_id} is bootstrapped on this node, with everything up to entry {} \
-             ({})\ndigest {digest}\n",
+            "cluster {cluster_id} is founded on this node, with everything up to entry {}, of {}\ndigest {digest}\n",
             founded.entry,
             written(founded.time_ms)
         );
         text += &format!("seal key {}\n{}", seal.needed(), counts.to_text());
         if let Some(path) = set_aside {
-            text += &format!("the node's previous data was moved to {path}\n");
+            text += &format!("what the node had before lies in {path}\n");
         }
         text + NEXT
     })
 }
 
-const NEXT: &str = "Start this node. Then empty the other nodes' data directories, start them, and add them one at a \
-     time: conclave cluster add NAME, conclave cluster promote NAME";
+const NEXT: &str = "Start it. Then empty the other nodes' data directories, start them, and let them in one by one: \
+                    conclave cluster add NAME, conclave cluster promote NAME";

@@ -328,10 +328,10 @@ impl Pki {
                 format.print(&rotated, || {
                     let until = rotated.earlier_until_ms.and_then(timestamp);
                     let earlier = match until {
-                        Some(until) => format!("certificates of earlier CAs are accepted until {until:.0}"),
-                        None => "certificates of earlier CAs are no longer accepted".to_owned(),
+                        Some(until) => format!("certificates of earlier ones count until {until:.0}"),
+                        None => "no certificate counts that another one signed".to_owned(),
                     };
-                    format!("a new CA signs device certificates; {earlier}")
+                    format!("a new CA signs for machines that join; {earlier}")
                 })
             }
             Action::Init {

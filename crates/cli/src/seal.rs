@@ -302,12 +302,12 @@ fn row(address: &str, answer: &Result<SealStatus, ClientError>) -> [String; 5] {
 
 fn progress_of(status: &SealStatus) -> String {
     match &status.reseal {
-        None => "no re-encryption is running".to_owned(),
-        Some(reseal) if reseal.finished => format!("all data is encrypted with term {}", reseal.key_term),
+        None => "nothing is being sealed again".to_owned(),
+        Some(reseal) if reseal.finished => format!("everything is sealed under term {}", reseal.key_term),
         Some(reseal) => {
             let (seen, replaced) = (reseal.secrets_seen, reseal.parts_resealed);
             format!(
-                "re-encrypting with term {}: {seen} secrets scanned, {replaced} ciphertexts replaced",
+                "sealing again under term {}: {seen} secrets seen, {replaced} parts replaced",
                 reseal.key_term
             )
         }

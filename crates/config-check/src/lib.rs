@@ -209,10 +209,10 @@ impl<'a> Checker<'a> {
             }
             let earlier = &cluster.nodes[..position];
             if earlier.iter().any(|other| other.name == node.name) {
-                self.error(&key("name"), format!("{:?} is listed twice", node.name));
+                self.error(&key("name"), format!("{:?} is there already", node.name));
             }
             if earlier.iter().any(|other| other.address == node.address) {
-                self.error(&key("address"), format!("{:?} is listed twice", node.address));
+                self.error(&key("address"), format!("{:?} is there already", node.address));
             }
         }
         if cluster
@@ -225,7 +225,7 @@ impl<'a> Checker<'a> {
         if cluster.listen.port() == 0 {
             self.error(
                 "cluster.listen",
-                "needs a fixed port that other nodes can connect to, not 0",
+                "needs a port that other nodes can know; 0 is none",
             );
         }
         if config.dev && config.tailscale.enabled {
@@ -244,7 +244,7 @@ impl<'a> Checker<'a> {
         if !config.metrics.listen.ip().is_loopback() {
             self.warning(
                 "metrics.listen",
-                "is not on loopback; metrics are served without TLS or authentication",
+                "is not on loopback; metrics are served in clear to anybody",
             );
         }
         for (position, host) in config.api.allowed_hosts.iter().enumerate() {
@@ -307,8 +307,7 @@ impl<'a> Checker<'a> {
         if tls.client_authority.is_none() && !config.tailscale.enabled && !config.dev {
             self.warning(
                 "tls.client_authority",
-                "is missing and Tailscale is off, so no client certificate or tailnet caller can be \
-                 authenticated",
+                "is missing and Tailscale is off: nobody can be identified",
             );
         }
     }
@@ -335,7 +334,7 @@ impl<'a> Checker<'a> {
             let path = tls.node_certificate.display();
             self.warning(
                 "tls.node_certificate",
-                format!("{path}: {flaw}; it works only as long as this is the only node"),
+                format!("{path}: {flaw}; it serves while this node is the only one"),
             );
         }
         let [api, clients] = server::check_api_certificates(tls);
@@ -457,7 +456,7 @@ impl<'a> Checker<'a> {
         if config.seal.shares {
             self.error(
                 "seal.shares",
-                "cannot be combined with seal.key_file: use either unseal keys or a key file",
+                "lets people open the node, and seal.key_file opens it by itself: leave one of them out",
             );
             return;
         }
@@ -477,7 +476,7 @@ impl<'a> Checker<'a> {
         if device_of(&config.data_dir).is_ok_and(|device| device == metadata.dev()) {
             self.warning(
                 "seal.key_file",
-                "is on the same file system as data_dir, so a stolen disk has both the data and its key",
+                "lies on the file system of data_dir: whoever takes that disk has both",
             );
         }
     }
@@ -488,15 +487,13 @@ impl<'a> Checker<'a> {
             return;
         };
         if !config.dev {
-            self.error(KEY, "is for development clusters, and requires dev = true");
+            self.error(KEY, "is for development clusters: it needs dev = true");
         }
         if let Err(fault) = RootToken::read(path) {
             // Only a warning, because the node still serves callers that need no token.
             self.warning(
                 KEY,
-                format!(
-                    "{fault}; the root token will not work until the file is fixed and the node restarts"
-                ),
+                format!("{fault}; nobody has the root token until the node starts again"),
             );
         }
     }
@@ -518,7 +515,7 @@ impl<'a> Checker<'a> {
                 Err(message) => {
                     self.warning(
                         "grants.file",
-                        format!("{message}; no grants apply until the file can be loaded"),
+                        format!("{message}; nobody has rights until it is read"),
                     );
                     return;
                 }
@@ -545,14 +542,10 @@ impl<'a> Checker<'a> {
             return;
         }
         match table.gives_rights() {
-            (false, _) => self.warning(
-                key,
-                "grants no permission to anyone, so every request that depends on grants is denied",
-            ),
+            (false, _) => self.warning(key, "gives nobody any right: every request but health is refused"),
             (true, false) => self.warning(
                 key,
-                "grants `operate` to no one, so no one can see the status, take a backup or change the \
-                 membership",
+                "gives nobody the right `operate`: nobody can see the status, back up, or change the members",
             ),
             (true, true) => {}
         }
@@ -569,7 +562,7 @@ impl<'a> Checker<'a> {
                     origin: Some(format!("environment variable {variable}")),
                     key: String::new(),
                     message: format!(
-                        "has no effect: separate the section and the key with two underscores, as in {meant}"
+                        "sets nothing: two underscores stand between a section and its key, as in {meant}"
                     ),
                     may_pass: false,
                 });
@@ -591,7 +584,7 @@ impl<'a> Checker<'a> {
         {
             self.error(
                 "limits.body_bytes",
-                "must be at least 4/3 of limits.value_bytes (for base64) plus 4096",
+                "is too small for limits.value_bytes in base64 and 4096 bytes more",
             );
         }
         if limits.value_bytes.saturating_add(64 << 10) > cluster.batch_bytes {
@@ -712,10 +705,7 @@ impl<'a> Checker<'a> {
 }
 
 fn readable_by_group(path: &Path) -> String {
-    format!(
-        "{} can be read by its group, which is accepted because root owns it",
-        path.display()
-    )
+    format!("{} can be read by its group, as root wants it", path.display())
 }
 
 /// The last override that set this key, or a table or array that contains it.
@@ -883,7 +873,7 @@ key_file = "seal.key"
         let findings = findings_of(GOOD);
         assert_eq!(findings.len(), 1, "{findings:?}");
         assert!(
-            findings[0].starts_with("node.toml:17: warning: seal.key_file: is on the same"),
+            findings[0].starts_with("node.toml:17: warning: seal.key_file: lies on"),
             "{findings:?}"
         );
     }
@@ -965,7 +955,7 @@ key_file = "seal.key"
             (
                 "\"b\"",
                 "\"a\"",
-                "node.toml:7: error: cluster.nodes[1].name: \"a\" is listed twice",
+                "node.toml:7: error: cluster.nodes[1].name: \"a\" is there already",
             ),
             (
                 "key_file = \"seal.key\"",
@@ -975,12 +965,12 @@ key_file = "seal.key"
             (
                 "[seal]",
                 "[seal]\nshares = true",
-                "node.toml:17: error: seal.shares: cannot be combined",
+                "node.toml:17: error: seal.shares: lets people open the node",
             ),
             (
                 "[seal]",
                 "[limits]\nvalue_bytes = 3000000\n[seal]",
-                "node.toml:16: error: limits.body_bytes: must be at least",
+                "node.toml:16: error: limits.body_bytes: is too small",
             ),
             (
                 "[seal]",
@@ -1048,7 +1038,7 @@ key_file = "seal.key"
         for expected in [
             "--set tls.api_certificate: error: tls.api_certificate: seal.key:",
             "environment variable CONCLAVE_CLUSTER__NODES: error: cluster.nodes[0].address: \"nowhere\"",
-            "node.toml:17: warning: seal.key_file: is on the same",
+            "node.toml:17: warning: seal.key_file: lies on",
         ] {
             assert!(
                 findings.iter().any(|finding| finding.starts_with(expected)),
@@ -1121,7 +1111,7 @@ key_file = "seal.key"
         for (key, said) in [
             ("tls.client_authority", "a TRUSTED CERTIFICATE was skipped"),
             ("tls.client_authority", "a stray -----END line"),
-            ("tls.client_authority", "is not a CA; it is ignored"),
+            ("tls.client_authority", "is no CA's; it is left out"),
             ("tls.api_private_key", "the key before it is used"),
         ] {
             let finding = findings.find(|finding| finding.key == key && finding.message.contains(said));

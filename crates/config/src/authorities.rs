@@ -37,15 +37,15 @@ impl ClientAuthorities {
                 continue;
             };
             let holds = format!(
-                "{}: contains the certificate of {name}, which is not a CA",
+                "{}: holds the certificate of {name}, which is no CA's",
                 path.display()
             );
-            remarks.push(format!("{holds}; it is ignored"));
+            remarks.push(format!("{holds}; it is left out"));
             left_out = Some(holds);
         }
         match left_out {
             Some(holds) if certificates.is_empty() => {
-                Err(format!("{holds}; no client could be verified with it"))
+                Err(format!("{holds}; nobody could prove himself by it"))
             }
             _ => Ok(Self {
                 certificates,
@@ -83,7 +83,7 @@ pub fn check_authorities(tls: &TlsSection) -> Result<(), String> {
         .count();
     if shared > 0 {
         return Err(format!(
-            "{} and {} have {shared} CA in common; nodes and clients must have separate CAs",
+            "{} and {} have {shared} CA in common; nodes and clients must have CAs of their own",
             clients.display(),
             nodes.display(),
         ));
@@ -97,7 +97,7 @@ pub fn check_authorities(tls: &TlsSection) -> Result<(), String> {
             .any(|authority| issuers.iter().any(|issuer| is_issued_by(authority, issuer)))
         {
             return Err(format!(
-                "a CA in {} issued one in {}; the node CA and the client CA must be in separate chains",
+                "a CA in {} issued one in {}; nodes and clients must have CAs of separate chains",
                 upper.display(),
                 lower.display(),
             ));
@@ -112,7 +112,7 @@ fn parse<'a>(path: &Path, bundle: &'a [CertificateDer<'_>]) -> Result<Vec<X509Ce
         .map(|certificate| match X509Certificate::from_der(certificate) {
             Ok((_, certificate)) => Ok(certificate),
             Err(_) => Err(format!(
-                "{}: contains something that is not a certificate",
+                "{}: holds something that is not a certificate",
                 path.display()
             )),
         })

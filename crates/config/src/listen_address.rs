@@ -17,7 +17,7 @@ fn parse(text: &str) -> Result<SocketAddr, String> {
     let is_ipv6 = |text: &str| text.parse::<Ipv6Addr>().is_ok();
     if is_ipv6(text) || (is_port(port) && is_ipv6(host)) {
         return Err(format!(
-            "{text:?}: an IPv6 address must be in brackets before the port, as in [::1]:8200"
+            "{text:?}: an IPv6 address stands in brackets before its port, as [::1]:8200"
         ));
     }
     let what = if matches!(host, "" | "*") && is_port(port) || is_port(text) {
@@ -27,11 +27,10 @@ fn parse(text: &str) -> Result<SocketAddr, String> {
     } else if is_host_name(host) && (port.is_empty() || is_port(port)) {
         "is a host name"
     } else {
-        "is not an address"
+        "is no address"
     };
     Err(format!(
-        "{text:?} {what}; expected an IP address and a port, such as 127.0.0.1:8200, or 0.0.0.0:8200 for \
-         all interfaces"
+        "{text:?} {what}; a node listens on an IP address and a port, as 127.0.0.1:8200, or 0.0.0.0:8200 for every network"
     ))
 }
 
@@ -63,9 +62,9 @@ mod tests {
             ("::1", "in brackets"),
             ("::1:8200", "in brackets"),
             ("fe80::1:1:1:1:1:1:8200", "in brackets"),
-            ("", "is not an address"),
-            ("http://localhost:8200", "is not an address"),
-            ("10.0.0.1:99999", "is not an address"),
+            ("", "is no address"),
+            ("http://localhost:8200", "is no address"),
+            ("10.0.0.1:99999", "is no address"),
         ] {
             let error = parse(bad).expect_err(bad);
             assert!(error.contains(cause), "{bad}: {error}");

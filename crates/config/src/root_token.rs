@@ -17,7 +17,7 @@ pub struct RootToken([u8; 32]);
 
 /// A string is not a valid token. The message does not quote it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("a token must have 1 to {LIMIT_BYTES} printable ASCII characters, without spaces")]
+#[error("a token has 1 to {LIMIT_BYTES} characters of ASCII, without spaces")]
 pub struct NoToken;
 
 /// The maximum length of a token.

@@ -26,7 +26,7 @@ pub struct Region(String);
 
 /// A string is not a valid region name.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("a region must be two lower-case letters, a hyphen, and three to seven lower-case letters")]
+#[error("a region is two small letters, a hyphen, and three to seven small letters")]
 pub struct NoRegion;
 
 impl ScalewaySection {

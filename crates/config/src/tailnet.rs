@@ -20,7 +20,7 @@ pub struct TailnetName(String);
 
 /// A string is not a valid tailnet name.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("a tailnet name must have 1 to 253 letters, digits, `.`, `-`, `_` or `@`, and must not be `-`")]
+#[error("a tailnet's name has 1 to 253 letters, digits and `.`, `-`, `_`, `@`, and is not `-`")]
 pub struct NoTailnetName;
 
 impl TailnetName {

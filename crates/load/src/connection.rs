@@ -112,7 +112,7 @@ impl Connection {
     /// No complete response arrived. The next request uses a new connection.
     pub async fn ask(&mut self, request: Builder, body: Bytes) -> Result<(StatusCode, Bytes), String> {
         let answered = timeout(REQUEST_TIMEOUT, self.try_ask(request, body)).await;
-        let answer = answered.unwrap_or_else(|_| Err("no response within 60 s".into()));
+        let answer = answered.unwrap_or_else(|_| Err("no answer for 60 s".into()));
         if answer.is_err() {
             self.sender = None;
             tokio::time::sleep(PAUSE).await;

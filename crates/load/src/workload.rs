@@ -143,7 +143,7 @@ impl Caller {
         done(status, &answer)?;
         let answer: Answer = serde_json::from_slice(&answer).map_err(|error| error.to_string())?;
         self.secrets.active[index].store(answer.version, Ordering::Relaxed);
-        Err("a poll returned a value because the secret had changed".into())
+        Err("a poll was answered with a value: it had changed".into())
     }
 }
 

@@ -235,7 +235,7 @@ mod tests {
         assert_eq!(StreamRequest::from_query(""), Ok(StreamRequest::default()));
         for (query, said) in [
             ("after=x", "after: must be a number"),
-            ("after=1&after=2", "after: is there twice"),
+            ("after=1&after=2", "after: is given twice"),
             ("since=1", "since: is not known"),
         ] {
             assert_eq!(StreamRequest::from_query(query).unwrap_err().to_string(), said);

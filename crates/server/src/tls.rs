@@ -514,7 +514,7 @@ mod tests {
             .issue_node(&NodeName::new("test", "a").unwrap(), Validity::days(1))
             .unwrap();
         fs::write(files.path("clients.pem"), node.certificate_pem).unwrap();
-        assert!(tls.reload_clients(Ok(()))[0].contains("is not a CA"));
+        assert!(tls.reload_clients(Ok(()))[0].contains("is no CA's"));
     }
 
     #[test]

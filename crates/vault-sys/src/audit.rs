@@ -66,7 +66,7 @@ async fn devices(call: Call) -> Answer {
     let device = json!({
         "path": DEVICE,
         "type": "conclave",
-        "description": "the cluster's built-in audit log; `conclave audit follow --format vault` streams it",
+        "description": "records every request in the cluster itself; `conclave audit follow --format vault` writes them",
         "options": {},
         "local": false,
     });

@@ -190,7 +190,10 @@ async fn a_node_unseals_with_three_keys(node: &Vault, keys: &[String]) {
     assert!(first == 1 && !nonce.is_empty());
     for (wrong, reason) in [
         (json!({"key": keys[0]}), "already entered"),
-        (json!({"key": keys[0][2..]}), "must have 33 bytes, but this one has 32"),
+        (
+            json!({"key": keys[0][2..]}),
+            "must have 33 bytes, but this one has 32",
+        ),
         // An unseal key of another cluster would look like this.
         (json!({"key": "07".repeat(33)}), "does not belong to the current"),
         (
@@ -534,7 +537,11 @@ async fn a_cluster_with_a_key_file_reports_its_seal_type() {
             400,
             "this cluster is unsealed by a key file",
         );
-        says(&root.get(path).await, 400, "this cluster is unsealed by a key file");
+        says(
+            &root.get(path).await,
+            400,
+            "this cluster is unsealed by a key file",
+        );
     }
     let leader = read(&root, "sys/leader").await;
     assert_eq!(

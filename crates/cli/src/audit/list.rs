@@ -116,7 +116,7 @@ pub(super) fn row(record: &AuditEntry) -> [String; 9] {
         record.attempts.to_string(),
         match (&record.detail, &record.error, &record.principal) {
             (_, Some(error), Some(_)) => format!("FORGED, {error}"),
-            (_, Some(error), None) => format!("cannot be decrypted: {error}"),
+            (_, Some(error), None) => format!("cannot be opened: {error}"),
             (detail, None, _) => {
                 let said = detail.iter().cloned().chain(describe_decision(record));
                 Some(said.collect::<Vec<_>>().join("; "))

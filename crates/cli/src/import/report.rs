@@ -129,7 +129,7 @@ impl ImportResult {
         let outcome = match self.only_numbers.as_slice() {
             [] => self.outcome.text(),
             numbers => format!(
-                "{}; deleted or disabled at the source, so copied without a value: version {}",
+                "{}; deleted or disabled there, so without its value: version {}",
                 self.outcome.text(),
                 listed(numbers)
             ),
@@ -161,7 +161,7 @@ impl Outcome {
             Self::Copied => "copied".to_owned(),
             Self::Alike => "alike".to_owned(),
             Self::Differs(reason) => format!("differs: {reason}"),
-            Self::Unreadable => "you may not read it at the source".to_owned(),
+            Self::Unreadable => "you may not read it there".to_owned(),
             Self::Refused(reason) => format!("refused: {reason}"),
             Self::Unfinished => "not finished".to_owned(),
         }
@@ -269,14 +269,14 @@ impl Report {
             }
             let left_out = self.plain.left_out + self.attention.left_out;
             if left_out > 0 {
-                text += &format!("and {left_out} more; --json lists all\n");
+                text += &format!("and {left_out} more; --json tells of each\n");
             }
             for (kind, names) in &self.summary.not_copied {
                 let (shown, more) = names.split_at(names.len().min(NOT_COPIED_NAMES_MAX));
                 // The source chose these names: they must not control the terminal.
                 text += &format!("\nNot copied, {kind}: {}", shown.join(", ").escape_debug());
                 if !more.is_empty() {
-                    text += &format!(", and {} more; --json lists all", more.len());
+                    text += &format!(", and {} more; --json names each", more.len());
                 }
             }
             for note in &self.summary.notes {

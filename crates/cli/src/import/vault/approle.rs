@@ -20,9 +20,8 @@ use conclave_vault_policy::RuleOutline;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
-const ENTITIES_UNCHECKED: &str = "Roles were not checked against their entities: the source token needs `update` on \
-     identity/lookup/entity and `read` on identity/group/id/*. A role whose entity is disabled or has a \
-     restricting policy grants more in Conclave.";
+const ENTITIES_UNCHECKED: &str = "Roles were not checked against their entities: the token needs `update` on identity/lookup/entity and \
+    `read` on identity/group/id/* there. A role whose entity is disabled or has a restricting policy grants more here.";
 
 pub(super) async fn copy(
     there: &Server,
@@ -112,12 +111,12 @@ impl Servers<'_> {
             };
             let (Some(folder), Some(roles)) = (folder, roles) else {
                 report.note(format!(
-                    "Roles of auth/{mount} were skipped: the source token may not list them."
+                    "Roles of auth/{mount} were left out: the token may not list them there."
                 ));
                 continue;
             };
             if roles.is_empty() {
-                report.note(format!("auth/{mount} was skipped: it has no roles."));
+                report.note(format!("auth/{mount} was left out: it has no roles."));
             } else if self.ensure_auth_mount(mount, there, report).await? {
                 approle_mounts.push(AppRoleMount {
                     name: mount.to_owned(),
@@ -160,7 +159,7 @@ impl Servers<'_> {
         let here = mounts.auth.get(&format!("{mount}/"));
         let outcome = match here {
             Some(mounted) if mounted["type"] != "approle" => {
-                Outcome::Differs("a different auth method is mounted at this path in Conclave".to_owned())
+                Outcome::Differs("another way to log in lies there".to_owned())
             }
             _ => match self.lifetimes(&path, there, here).await? {
                 (there, None) => {
@@ -169,8 +168,8 @@ impl Servers<'_> {
                 }
                 (there, Some(here)) if there == here => return Ok(true),
                 (there, Some(_)) => Outcome::Differs(format!(
-                    "its token TTLs differ in Conclave, so its roles were skipped; the source has \
-                     default_lease_ttl={} max_lease_ttl={}",
+                    "tokens live for other times here, so that its roles stay out: there it has default_lease_ttl={} \
+                     max_lease_ttl={}",
                     there.default_lease_ttl, there.max_lease_ttl
                 )),
             },
@@ -233,7 +232,7 @@ impl RoleCopier<'_> {
                         self.copy(mount, &name, &format!("{}/{path}", mount.folder))
                             .await?
                     }
-                    None => Outcome::Refused("its name cannot be used in a URL path".to_owned()),
+                    None => Outcome::Refused("no path leads to it".to_owned()),
                 };
                 has_copied |= outcome == Outcome::Copied;
                 report.record(&ImportResult::other("role", name, outcome))?;
@@ -241,7 +240,7 @@ impl RoleCopier<'_> {
         }
         if self.is_default_used && !self.default.gained.is_empty() {
             let reason = format!(
-                "it grants more in Conclave, on {}; write the source's policy to Conclave",
+                "it grants more here, on {}; write the source's text here",
                 self.default.gained.join(", ")
             );
             report.record(&ImportResult::other("policy", DEFAULT, Outcome::Differs(reason)))?;
@@ -254,9 +253,7 @@ impl RoleCopier<'_> {
             report.note(ENTITIES_UNCHECKED);
         }
         if has_copied {
-            report.note(
-                "Roles keep their role IDs. Secret IDs cannot be read from the source: create new ones.",
-            );
+            report.note("Roles keep their role-ids. Secret-ids no server shows: make new ones.");
         }
         Ok(())
     }
@@ -277,9 +274,7 @@ impl RoleCopier<'_> {
         let here = match (here, obstacle) {
             (None, Some(reason)) => return Ok(Outcome::Refused(reason)),
             (Some(_), Some(reason)) => {
-                return Ok(Outcome::Differs(format!(
-                    "it may grant more in Conclave: {reason}"
-                )));
+                return Ok(Outcome::Differs(format!("it may grant more here: {reason}")));
             }
             (None, None) => {
                 there.retain(|_, value| !value.is_null());
@@ -294,7 +289,7 @@ impl RoleCopier<'_> {
             .collect();
         Ok(match others.as_slice() {
             [] => Outcome::Alike,
-            others => Outcome::Differs(format!("it has a different {} in Conclave", others.join(", "))),
+            others => Outcome::Differs(format!("it has another {} here", others.join(", "))),
         })
     }
 
@@ -318,7 +313,7 @@ impl RoleCopier<'_> {
             let policy = self.policies.copy(name).await?;
             if !matches!(policy.outcome, Outcome::Alike | Outcome::Copied) {
                 return Ok(Some(format!(
-                    "the role uses the policy {name:?}, which differs in Conclave or could not be copied"
+                    "policy {name:?} is not here as it is there, and the role names it"
                 )));
             }
             own_rules.extend(policy.rules.iter().flatten().cloned());
@@ -335,7 +330,7 @@ impl RoleCopier<'_> {
                     .any(|lost| loss_may_grant_more(lost, &rules))
             {
                 return Ok(Some(
-                    "the source's policy \"default\" restricts it; write that policy to Conclave".to_owned(),
+                    "the policy \"default\" restricts it there; write the same text here".to_owned(),
                 ));
             }
         }
@@ -382,9 +377,9 @@ impl RoleCopier<'_> {
             Some(accessor) => self.entities_here.find(accessor, role_id).await?,
             None => None,
         };
-        const REMEDY: &str = "create its entity, alias and groups in Conclave, and import again";
+        const REMEDY: &str = "create its entity, alias and groups here, and import again";
         if there.is_disabled && !here.as_ref().is_some_and(|here| here.is_disabled) {
-            return Ok(Some(format!("its entity is disabled at the source; {REMEDY}")));
+            return Ok(Some(format!("its entity is disabled there; {REMEDY}")));
         }
         if templated_restriction.is_some() {
             return Ok(templated_restriction);
@@ -397,7 +392,7 @@ impl RoleCopier<'_> {
             let lost = self.policies.copy(policy).await?.rules.as_ref();
             if lost.is_none_or(|lost| lost.iter().any(|lost| loss_may_grant_more(lost, rules))) {
                 return Ok(Some(format!(
-                    "the policy {policy:?} of its entity or groups restricts it at the source; {REMEDY}"
+                    "the policy {policy:?} of its entity or groups restricts it there; {REMEDY}"
                 )));
             }
             is_reduced = true;

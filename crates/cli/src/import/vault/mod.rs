@@ -104,11 +104,11 @@ pub struct Vault {
 
 /// The source's name in errors and in the summary.
 const SERVER: &str = "the source server";
-const WITHOUT_VALUES: &str = "Versions that are deleted at the source were copied without their values, and a later import cannot \
-     add them. To copy the values too, use --undelete on the first import.";
-const WITHOUT_RULES: &str = "The mount's max_versions, cas_required and delete_version_after were not copied";
-const SET_RULES: &str = "Set them in Conclave before applications write, because a write destroys the versions beyond \
-     max_versions.";
+const WITHOUT_VALUES: &str = "Values of versions that are deleted there were not copied, and a number that is here without its value \
+                              stays so. A first import with --undelete copies them too.";
+const WITHOUT_RULES: &str = "The store's max_versions, cas_required and delete_version_after were left out";
+const SET_RULES: &str =
+    "Set them here before programs write: a write destroys the versions beyond max_versions.";
 
 impl Vault {
     pub async fn run(self, format: Format) -> Result<(), Failure> {
@@ -147,11 +147,10 @@ impl Vault {
         };
         match &source.rules {
             None => report.note(format!(
-                "{WITHOUT_RULES}: the source token may not read {mount}/config. {SET_RULES}"
+                "{WITHOUT_RULES}: the token may not read {mount}/config there. {SET_RULES}"
             )),
             Some(rules) if here.is_none() && !rules.are_none() => report.note(format!(
-                "{WITHOUT_RULES}: that requires `operate` and all actions on all secrets in Conclave. \
-                 {SET_RULES}"
+                "{WITHOUT_RULES}: copying them needs `operate`, and all rights on all secrets, here. {SET_RULES}"
             )),
             Some(_) => {}
         }
@@ -168,12 +167,10 @@ impl Vault {
                     scope.has_policies_and_roles = true;
                 }
                 Some(_) => report.note(format!(
-                    "Policies and roles were skipped: they name {mount}/, but --to gives the mount a \
-                     different path."
+                    "Policies and roles were left out: they name {mount}/, which is another store here."
                 )),
                 None => report.note(
-                    "Policies and roles were skipped: copying them requires `operate` and all actions on \
-                     all secrets in Conclave.",
+                    "Policies and roles were left out: copying them needs `operate`, and all rights on all secrets, here.",
                 ),
             }
         }

@@ -70,7 +70,7 @@ impl<'a> PolicyCopier<'a> {
 
     pub(super) async fn copy_all(&mut self, report: &mut Report) -> Result<(), Failure> {
         let Some(names) = self.servers.there.names(POLICIES).await? else {
-            report.note("Policies were skipped: the source token may not list them.");
+            report.note("Policies were left out: the token may not list them there.");
             return Ok(());
         };
         for name in names {
@@ -94,9 +94,7 @@ impl<'a> PolicyCopier<'a> {
     async fn copy_once(&self, name: &str) -> Result<CopiedPolicy, ClientError> {
         let unread = |outcome| Ok(CopiedPolicy { outcome, rules: None });
         let Some(path) = path_of(name).map(|path| format!("{POLICIES}/{path}")) else {
-            return unread(Outcome::Refused(
-                "its name cannot be used in a URL path".to_owned(),
-            ));
+            return unread(Outcome::Refused("no path leads to it".to_owned()));
         };
         let there: Option<PolicyText> = match self.servers.there.read(&path).await {
             Err(ClientError::Denied(_)) => return unread(Outcome::Unreadable),
@@ -111,14 +109,14 @@ impl<'a> PolicyCopier<'a> {
         let text = there.map(|there| self.accessors.rewrite(&there.policy));
         let outcome = match (self.accessors.unresolved(&rules), text, here) {
             (Some(accessor), ..) => Outcome::Refused(format!(
-                "its templates name the auth mount with the accessor {accessor}, which does not exist in \
-                 Conclave; enable that mount at the same path and import again"
+                "its templates name the auth mount with the accessor {accessor}, which does not exist here; enable that \
+                 mount at the same path and import again"
             )),
             (_, None, None) => Outcome::Alike,
-            (_, None, Some(_)) => Outcome::Differs("it exists only in Conclave".to_owned()),
+            (_, None, Some(_)) => Outcome::Differs("it is here alone".to_owned()),
             (_, Some(text), None) => self.servers.create(&path, &json!({ "policy": text })).await?,
             (_, Some(text), Some(here)) if text.trim() == here.policy.trim() => Outcome::Alike,
-            (_, Some(_), Some(_)) => Outcome::Differs("it has a different text in Conclave".to_owned()),
+            (_, Some(_), Some(_)) => Outcome::Differs("it has another text here".to_owned()),
         };
         let rules = Some(rules);
         Ok(CopiedPolicy { outcome, rules })
@@ -139,7 +137,7 @@ impl<'a> PolicyCopier<'a> {
             Ok(Some(there)) => outline(&self.accessors.rewrite(&there.policy)),
             Ok(None) => return Ok(default),
             Err(ClientError::Denied(_)) => {
-                report.note("The policy \"default\" was not compared: the source token may not read it.");
+                report.note("The policy \"default\" was not compared: the token may not read it there.");
                 return Ok(default);
             }
             Err(error) => return Err(error),
@@ -171,8 +169,7 @@ impl<'a> PolicyCopier<'a> {
         };
         if !lost.is_empty() {
             report.note(format!(
-                "The policy \"default\" differs at the source, and is not copied. Conclave lacks these \
-                 rules: {lost}"
+                "The policy \"default\" has another text there, and is not copied. These rules are missing here: {lost}"
             ));
         }
         Ok(default)

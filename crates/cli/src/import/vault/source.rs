@@ -135,7 +135,7 @@ impl Source {
     /// Copies one secret.
     pub(super) async fn copy(&self, name: &str, to: &Destination) -> Result<ImportResult, ClientError> {
         let Some(path) = path_of(name) else {
-            let reason = "its name cannot be used in a URL path".to_owned();
+            let reason = "no path leads to it".to_owned();
             return Ok(ImportResult::secret(name, Outcome::Refused(reason)));
         };
         let found = match self.has_versions {
@@ -268,7 +268,8 @@ impl Source {
         if self.has_versions
             && let Some(around) = found.data
         {
-            let unclear = |_| CopyError::Secret(Outcome::Refused("its value cannot be parsed".to_owned()));
+            let unclear =
+                |_| CopyError::Secret(Outcome::Refused("its value cannot be understood".to_owned()));
             found = serde_json::from_str(around.get()).map_err(unclear)?;
         }
         // Some servers have versions without data.

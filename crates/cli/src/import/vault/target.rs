@@ -103,8 +103,7 @@ impl TargetCluster {
                 let here = mounted["options"]["version"].as_str().unwrap_or("1");
                 if here != version {
                     report.note(format!(
-                        "{name} is KV v{version} at the source but KV v{here} in Conclave, so its clients \
-                         need different paths."
+                        "{name} is a store of version {version} there, and of version {here} here: its clients ask for other paths."
                     ));
                 }
                 MountState::Found
@@ -147,7 +146,7 @@ impl TargetCluster {
             }
             Outcome::Copied
         } else {
-            Outcome::Differs("the mount already has a different configuration in Conclave".to_owned())
+            Outcome::Differs("other rules for all its secrets are set here".to_owned())
         };
         report.record(&ImportResult::other("rules of", name, outcome))
     }
