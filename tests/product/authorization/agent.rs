@@ -11,7 +11,7 @@ use tokio::{
 };
 
 #[tokio::test]
-#[ignore = "it needs HashiCorp's vault program: make clients"]
+#[ignore = "it needs HashiCorp's vault program: make references"]
 async fn agent_and_proxy_log_in_again_after_revocation() {
     let installed =
         std::process::Command::new(conclave_testkit::repository().join("scripts/install-vault-server"))

@@ -38,7 +38,7 @@ const VOLATILE_KEYS: &[&str] = &[
 const UNSUPPORTED_KEYS: &[&str] = &["created_by", "last_updated_by", "mount_type"];
 
 #[tokio::test]
-#[ignore = "it needs a real Vault server: make clients"]
+#[ignore = "it needs a real Vault server: make references"]
 async fn conclave_responds_as_vault_does() {
     let real = RealServer::start().await;
     let cluster = TestCluster::builder().nodes(1).start().await;

@@ -27,7 +27,7 @@ pub const DOCUMENT: &str = "sys/internal/specs/openapi";
 pub const CLASS: &str = "x-conclave-class";
 
 #[tokio::test]
-#[ignore = "it needs a real Vault server: make clients"]
+#[ignore = "it needs a real Vault server: make references"]
 async fn every_field_of_vault_has_a_class() {
     let real = RealServer::start().await;
     for (path, kind) in MOUNTS {
