@@ -345,7 +345,7 @@ struct Decision {
 }
 
 impl PolicyAuthorizer {
-    /// Decides from this node's applied state. `leads_there` are the preconditions of path resolution.
+    /// Decides from this node's applied state. `path_preconditions` come from path resolution.
     async fn decide(
         &self,
         path_preconditions: Vec<Precondition>,
