@@ -108,6 +108,41 @@ async fn start_with_secret() -> TestCluster {
 }
 
 #[tokio::test]
+async fn a_denial_names_the_caller_the_action_and_the_path() {
+    let cluster = start_with_secret().await;
+    let reader = cluster.identity("uri:reader");
+    let shared = r#"the secret "shared/a""#;
+    for (arguments, action, target) in [
+        // The CLI adds the details to a denial from setec's API.
+        (&["get", "private/a"][..], "get", r#"the secret "private/a""#),
+        (&["info", "shared/a"], "info", shared),
+        (&["put", "shared/a"], "put", shared),
+        (&["create-version", "shared/a", "9"], "create-version", shared),
+        (&["activate", "shared/a", "1"], "activate", shared),
+        (
+            &["delete-version", "shared/a", "1", "--yes"],
+            "delete-version",
+            shared,
+        ),
+        // The native API sends them itself.
+        (&["delete", "shared/a", "--yes"], "delete", shared),
+        (&["audit", "list"], "audit-read", "/conclave/v1/audit/list"),
+        (&["cluster", "list"], "operate", "/conclave/v1/cluster"),
+    ] {
+        let output = run(cluster.command_as(Some(&reader)), arguments, b"value");
+        let message = String::from_utf8_lossy(&output.stderr);
+        let expected = format!("access denied: uri:reader may not perform `{action}` on {target}");
+        assert!(message.contains(&expected), "{arguments:?}: {message}");
+        assert_eq!(code(&output), 4, "{arguments:?}");
+    }
+
+    // Clients of setec's API match the whole body.
+    let setec = Setec::new(&cluster, Some(&reader));
+    let response = setec.json("get", json!({"Name": "private/a"})).await;
+    assert_eq!((response.status, response.text().trim()), (403, "access denied"));
+}
+
+#[tokio::test]
 async fn each_kind_of_failure_has_its_own_exit_code() {
     let cluster = start_with_secret().await;
     let run = |arguments: &[&str], input: &[u8]| run(cluster.command(), arguments, input);

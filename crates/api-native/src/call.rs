@@ -1,7 +1,7 @@
 //! The request extractor of the native API. It authenticates the caller, applies its limits, and then reads
 //! the body. Authorization happens later, in the service layer, where it is audited.
 
-use super::errors::NativeError;
+use super::{denial::note_attempt, errors::NativeError};
 use axum::{
     extract::{FromRequest, Request},
     response::{IntoResponse, Response},
@@ -40,6 +40,7 @@ impl FromRequest<Arc<Edge>> for Call {
         let (parts, _) = request.into_parts();
         let arrival = Arrival::of(&parts.extensions);
         let caller = admission::admit(edge, &parts, Dialect::Conclave, action(arrival)).await?;
+        note_attempt(&parts.extensions, &caller.principal, action(arrival));
         Self::of(edge, caller, arrival).await
     }
 }
@@ -52,6 +53,7 @@ impl FromRequest<Arc<Edge>> for PartitionTolerantCall {
         let arrival = Arrival::of(&parts.extensions);
         let api = Dialect::Conclave;
         let caller = admission::admit_though_cut_off(edge, &parts, api, action(arrival)).await?;
+        note_attempt(&parts.extensions, &caller.principal, action(arrival));
         Ok(Self(Call::of(edge, caller, arrival).await?))
     }
 }

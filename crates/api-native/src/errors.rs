@@ -1,5 +1,6 @@
 //! The native API's errors, and their mapping to error codes and HTTP statuses.
 
+use super::denial::Denial;
 use axum::response::{IntoResponse, Response};
 use conclave_api::{Answer, admission::NotAdmitted, retry};
 use conclave_cluster::node::OperateError;
@@ -18,6 +19,8 @@ pub(super) struct NativeError {
     pub(super) code: ErrorCode,
     message: String,
     retry_after: Option<Duration>,
+    /// Set if the caller lacks a permission.
+    denial: Option<Denial>,
 }
 
 impl NativeError {
@@ -30,7 +33,16 @@ impl NativeError {
             code,
             message: message.into(),
             retry_after,
+            denial: None,
         }
+    }
+
+    /// Names the secret in a denial. Other errors are unchanged.
+    pub(super) fn on_secret(mut self, name: &str) -> Self {
+        if let Some(denial) = &mut self.denial {
+            denial.secret = Some(name.to_owned());
+        }
+        self
     }
 
     /// Rewords a not-found error for something other than a secret, such as a key.
@@ -65,8 +77,13 @@ impl NativeError {
 }
 
 impl IntoResponse for NativeError {
-    fn into_response(self) -> Response {
-        self.answer().into_response()
+    fn into_response(mut self) -> Response {
+        let denial = self.denial.take();
+        let mut response = self.answer().into_response();
+        if let Some(denial) = denial {
+            response.extensions_mut().insert(denial);
+        }
+        response
     }
 }
 
@@ -88,7 +105,13 @@ impl From<OperationError> for NativeError {
             OperationError::NotFound | OperationError::VersionNotFound | OperationError::NotAvailable => {
                 ErrorCode::NotFound
             }
-            OperationError::Denied | OperationError::Protected => ErrorCode::Denied,
+            OperationError::Denied => {
+                return Self {
+                    denial: Some(Denial::default()),
+                    ..Self::new(ErrorCode::Denied, error.to_string())
+                };
+            }
+            OperationError::Protected => ErrorCode::Denied,
             OperationError::Invalid(_) => ErrorCode::InvalidRequest,
             OperationError::TooLarge { .. } | OperationError::MetadataTooLarge { .. } => ErrorCode::TooLarge,
             OperationError::ActiveVersion

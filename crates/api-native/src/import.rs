@@ -56,7 +56,8 @@ pub(super) async fn secret(call: Call) -> Result<Json<SecretImported>, NativeErr
             request.dry_run,
             edge.deadline(),
         )
-        .await?;
+        .await
+        .map_err(|error| NativeError::from(error).on_secret(&request.secret))?;
     let numbers = |versions: Vec<Version>| versions.into_iter().map(Version::get).collect();
     Ok(Json(SecretImported {
         made: numbers(imported.made),

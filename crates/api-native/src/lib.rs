@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `call` | authenticating a request and reading its body |
 //! | `cors` | cross-origin requests from browsers |
+//! | `denial` | the details of an "access denied" error |
 //! | `health` | the health check for load balancers |
 //! | `status` | a node's detailed status |
 //! | `audit` | listing the audit log and setting its retention |
@@ -33,6 +34,7 @@ mod call;
 mod certificates;
 mod cluster;
 mod cors;
+mod denial;
 mod devices;
 mod errors;
 #[cfg(test)]
@@ -150,7 +152,7 @@ fn only(allowed: &'static str, methods: Methods) -> Methods {
     } else {
         methods.head(refuse)
     };
-    methods.fallback(refuse)
+    denial::explain_denials(methods.fallback(refuse))
 }
 
 fn not_allowed(allowed: &'static str, uri: &Uri, method: &Method) -> Answer {

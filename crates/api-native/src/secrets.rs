@@ -24,7 +24,8 @@ pub(super) async fn create(call: Call) -> Result<Json<VersionCreated>, NativeErr
     let made = edge
         .operations
         .add_version(&call.caller, &name, version, value, activate, edge.deadline())
-        .await?;
+        .await
+        .map_err(|error| NativeError::from(error).on_secret(&request.secret))?;
     Ok(Json(VersionCreated {
         version: made.version.get(),
         active: made.active,
@@ -33,8 +34,10 @@ pub(super) async fn create(call: Call) -> Result<Json<VersionCreated>, NativeErr
 
 pub(super) async fn delete(call: Call) -> Result<Json<SecretDeleted>, NativeError> {
     let request: DeleteSecret = call.message()?;
-    let name = FullName::setec(request.secret).map_err(|error| invalid("secret", &error.to_string()))?;
+    let name =
+        FullName::setec(request.secret.as_str()).map_err(|error| invalid("secret", &error.to_string()))?;
     let (operations, deadline) = (&call.edge.operations, call.edge.deadline());
-    let deleted = operations.delete_if_exists(&call.caller, &name, deadline).await?;
+    let deleted = operations.delete_if_exists(&call.caller, &name, deadline).await;
+    let deleted = deleted.map_err(|error| NativeError::from(error).on_secret(&request.secret))?;
     Ok(Json(SecretDeleted { deleted }))
 }

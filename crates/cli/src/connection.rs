@@ -5,13 +5,18 @@ use super::{
     join::{self, DeviceDirectory},
 };
 use clap::Args;
-use conclave_client::{Client, Settings};
+use conclave_client::{Client, ClientError, Settings};
+use conclave_files::pem;
+use conclave_identity::ClientCertificate;
+use conclave_proto::messages::access_denied_message;
 use std::{path::PathBuf, time::Duration};
 
 const NO_ADDRESS: &str = "no address is given: set CONCLAVE_ADDRESSES or --addresses (for a dev cluster: eval \"$(conclave dev \
      env)\"), or enroll this host with `conclave join`";
 const NO_CA: &str =
     "no CA is given: set CONCLAVE_CA or --ca to the PEM file that signs the nodes' API certificates";
+/// The whole response of setec's API to a caller who lacks a permission.
+const SETEC_DENIAL: &str = "access denied";
 
 /// The cluster's addresses and the caller's credentials. An enrolled device needs none of these options.
 #[derive(Args, Debug, Clone)]
@@ -101,6 +106,25 @@ impl Connection {
             join::use_device_certificate(&folder);
         }
         Ok(settings)
+    }
+
+    /// Adds the caller, the action and the secret to a denial from setec's API, which names none of them. Other
+    /// errors are unchanged.
+    pub fn explain_denial(&self, error: ClientError, action: &str, secret: Option<&str>) -> ClientError {
+        if !matches!(&error, ClientError::Denied(message) if message == SETEC_DENIAL) {
+            return error;
+        }
+        let caller = self.principal().unwrap_or_else(|| "this caller".to_owned());
+        let target = secret.map_or_else(|| "any secret".to_owned(), |name| format!("the secret {name:?}"));
+        ClientError::Denied(access_denied_message(&caller, action, &target))
+    }
+
+    /// The principal that the client certificate names. Without one, only the node knows who the caller is.
+    fn principal(&self) -> Option<String> {
+        let (certificate, _) = self.settings().ok()?.identity?;
+        let chain = pem::certificates(&certificate).ok()?;
+        let client = ClientCertificate::of(chain.first()?).ok()?;
+        Some(client.principal.to_string())
     }
 
     /// The timeout for a request.

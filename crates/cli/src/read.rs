@@ -89,7 +89,8 @@ const HEADINGS: [&str; 3] = ["NAME", "ACTIVE", "VERSIONS"];
 
 impl List {
     pub async fn run(self, format: Format) -> Result<(), Failure> {
-        let secrets = self.connection.client()?.list().await?;
+        let explain = |error| self.connection.explain_denial(error, "list", None);
+        let secrets = self.connection.client()?.list().await.map_err(explain)?;
         // setec's API returns an empty list in both cases.
         if secrets.is_empty() && format == Format::Text {
             say("No secrets to list: there are none, or you lack the `info` permission for them.");
@@ -109,7 +110,16 @@ impl List {
 
 impl Info {
     pub async fn run(self, format: Format) -> Result<(), Failure> {
-        let secret = self.connection.client()?.info(&self.name).await?;
+        let explain = |error| {
+            self.connection
+                .explain_denial(error, "info", Some(self.name.as_str()))
+        };
+        let secret = self
+            .connection
+            .client()?
+            .info(&self.name)
+            .await
+            .map_err(explain)?;
         let described = SecretSummary::of(&secret);
         format.print(&described, || table(HEADINGS, &[described.row()]))
     }
@@ -118,8 +128,16 @@ impl Info {
 impl Get {
     pub async fn run(self, format: Format) -> Result<(), Failure> {
         let client = self.connection.client()?;
+        let explain = |error| {
+            self.connection
+                .explain_denial(error, "get", Some(self.name.as_str()))
+        };
         let disclosed = match self.unless_version {
-            Some(version) => match client.get_if_changed(&self.name, version).await? {
+            Some(version) => match client
+                .get_if_changed(&self.name, version)
+                .await
+                .map_err(explain)?
+            {
                 Some(value) => value,
                 None => {
                     return match format {
@@ -134,7 +152,7 @@ impl Get {
                     };
                 }
             },
-            None => client.get(&self.name, self.version).await?,
+            None => client.get(&self.name, self.version).await.map_err(explain)?,
         };
         match format {
             Format::Json => {

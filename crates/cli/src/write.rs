@@ -79,7 +79,11 @@ impl Put {
     pub async fn run(self, format: Format) -> Result<(), Failure> {
         let client = self.connection.client()?;
         let value = self.value.read_for(&self.name)?;
-        let version = client.put(&self.name, &value).await?;
+        let explain = |error| {
+            self.connection
+                .explain_denial(error, "put", Some(self.name.as_str()))
+        };
+        let version = client.put(&self.name, &value).await.map_err(explain)?;
         self.value.warn_if_empty(&value, version, format);
         format.print(&json!({"name": self.name, "version": version}), || {
             format!("version {version}")
@@ -91,7 +95,14 @@ impl CreateVersion {
     pub async fn run(self, format: Format) -> Result<(), Failure> {
         let client = self.connection.client()?;
         let value = self.value.read_for(&self.name)?;
-        client.create_version(&self.name, self.number, &value).await?;
+        let explain = |error| {
+            self.connection
+                .explain_denial(error, "create-version", Some(self.name.as_str()))
+        };
+        client
+            .create_version(&self.name, self.number, &value)
+            .await
+            .map_err(explain)?;
         self.value.warn_if_empty(&value, self.number, format);
         format.print(&json!({"name": self.name, "version": self.number}), || {
             format!("version {} is active", self.number)
@@ -101,10 +112,15 @@ impl CreateVersion {
 
 impl Activate {
     pub async fn run(self, format: Format) -> Result<(), Failure> {
+        let explain = |error| {
+            self.connection
+                .explain_denial(error, "activate", Some(self.name.as_str()))
+        };
         self.connection
             .client()?
             .activate(&self.name, self.number)
-            .await?;
+            .await
+            .map_err(explain)?;
         format.print(&json!({"name": self.name, "active_version": self.number}), || {
             format!("version {} is active", self.number)
         })
@@ -116,7 +132,11 @@ impl Delete {
         let client = self.connection.client()?;
         self.confirmation
             .require(&format!("Every version of {:?} will be destroyed.", self.name))?;
-        let deleted = client.delete_if_exists(&self.name).await?;
+        let explain = |error| {
+            self.connection
+                .explain_denial(error, "delete", Some(self.name.as_str()))
+        };
+        let deleted = client.delete_if_exists(&self.name).await.map_err(explain)?;
         let text = match deleted {
             Some(true) => "deleted",
             Some(false) if self.name.contains('*') => {
@@ -138,7 +158,14 @@ impl DeleteVersion {
             "Version {} of {:?} will be destroyed.",
             self.number, self.name
         ))?;
-        client.delete_version(&self.name, self.number).await?;
+        let explain = |error| {
+            self.connection
+                .explain_denial(error, "delete-version", Some(self.name.as_str()))
+        };
+        client
+            .delete_version(&self.name, self.number)
+            .await
+            .map_err(explain)?;
         format.print(
             &json!({"name": self.name, "version": self.number, "deleted": true}),
             || format!("version {} is deleted", self.number),

@@ -1003,3 +1003,8 @@ impl HealthState {
         (200..300).contains(&self.http_status())
     }
 }
+
+/// The message for a caller who lacks a permission. `action` is named as in the audit log.
+pub fn access_denied_message(caller: &str, action: &str, target: &str) -> String {
+    format!("access denied: {caller} may not perform `{action}` on {target}; check the caller's grants")
+}
