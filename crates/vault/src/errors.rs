@@ -77,6 +77,13 @@ impl Refusal {
         Self::Field { name, reason }
     }
 
+    /// The message that the error response contains.
+    pub(crate) fn message(&self) -> String {
+        let body: serde_json::Value = serde_json::from_slice(answer(self).body()).unwrap_or_default();
+        // Only a 404 has an empty error list.
+        body["errors"][0].as_str().unwrap_or("not found").to_owned()
+    }
+
     /// Adds a hint on how to get a new root token to an authentication failure.
     pub(super) fn with_root_token_hint(self) -> Self {
         match self {
@@ -349,6 +356,21 @@ mod tests {
             let retry_after = answer.headers().get(hyper::header::RETRY_AFTER);
             assert!(retry_after.is_none_or(|seconds| seconds == "1"), "{refusal:?}");
             assert_eq!(retry_after.is_some(), matches!(status, 429 | 503), "{refusal:?}");
+        }
+    }
+
+    #[test]
+    fn conversion_to_an_operation_error_keeps_the_message() {
+        for (refusal, expected) in [
+            (
+                Refusal::Forbidden("the role was deleted".to_owned()),
+                "the role was deleted",
+            ),
+            (Refusal::field("ttl", "too long"), "ttl: too long"),
+            (Refusal::BadToken, "bad token"),
+            (Refusal::Nothing, "not found"),
+        ] {
+            assert_eq!(crate::logins::into_operation_error(refusal).to_string(), expected);
         }
     }
 }

@@ -64,7 +64,6 @@ pub fn login_field(fields: &Fields, name: &'static str) -> Option<String> {
 pub fn into_operation_error(refusal: Refusal) -> OperationError {
     match refusal {
         Refusal::Operation(error) => error,
-        Refusal::Field { name, reason } => OperationError::Invalid(format!("{name}: {reason}")),
-        other => OperationError::Invalid(format!("{other:?}")),
+        other => OperationError::Invalid(other.message()),
     }
 }
