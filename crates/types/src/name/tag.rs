@@ -45,11 +45,14 @@ impl Tags {
 
     /// Builds a set. Duplicates count once.
     pub fn new(tags: impl IntoIterator<Item = Tag>) -> Result<Self, TooManyTags> {
-        let tags: BTreeSet<Tag> = tags.into_iter().take(Self::MAX * Self::MAX).collect();
-        if tags.len() > Self::MAX {
-            return Err(TooManyTags);
+        let mut set = BTreeSet::new();
+        for tag in tags {
+            set.insert(tag);
+            if set.len() > Self::MAX {
+                return Err(TooManyTags);
+            }
         }
-        Ok(Self(tags))
+        Ok(Self(set))
     }
 
     /// The tags in sorted order.
@@ -148,6 +151,13 @@ mod tests {
         let many = |count: usize| (0..count).map(|number| format!("tag:t{number}").parse().expect("a tag"));
         assert!(Tags::new(many(Tags::MAX)).is_ok());
         assert_eq!(Tags::new(many(Tags::MAX + 1)), Err(TooManyTags));
+    }
+
+    #[test]
+    fn tags_after_many_duplicates_are_not_dropped() {
+        let mut texts = vec!["tag:a"; 2_000];
+        texts.push("tag:b");
+        assert_eq!(tags(&texts), tags(&["tag:a", "tag:b"]));
     }
 
     #[test]
