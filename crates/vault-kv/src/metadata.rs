@@ -214,6 +214,7 @@ impl MetadataRequest {
         })
     }
 
+    /// As in OpenBao, a request with only `metadata_cas` changes nothing and succeeds without the check.
     fn changes_something(&self) -> bool {
         let nothing = Self {
             follows: self.follows,

@@ -117,6 +117,7 @@ pub(super) fn new_token(
     if origin.is_from_ancestor {
         needs_sudo("directly generate a token in a child namespace")?;
     }
+    // As in Vault, `no_parent` has no effect with a role: only the role's `orphan` decides.
     let no_parent = fields.flag("no_parent")?.unwrap_or(false);
     if no_parent && role.is_none() {
         needs_sudo("create orphan token")?;
