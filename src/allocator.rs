@@ -4,8 +4,9 @@
 //! and a builder's own `CFLAGS` replace its value. mimalloc also reads the limit from the environment, but only before
 //! `main`, so such a binary executes itself once more with the variable set.
 
+use crate::reexec::reexec;
 use conclave_cli::Failure;
-use std::{env, os::unix::process::CommandExt, process::Command};
+use std::env;
 
 const COMPILER_FLAG: &str = "-DMI_DEFAULT_ARENA_MAX_OBJECT_SIZE=";
 const VARIABLE: &str = "MIMALLOC_ARENA_MAX_OBJECT_SIZE";
@@ -17,22 +18,10 @@ pub fn ensure_arena_limit() -> Result<(), Failure> {
     if has_limit(option_env!("CFLAGS"), env::var_os(VARIABLE).is_some()) {
         return Ok(());
     }
-    let error = env::current_exe().map_or_else(
-        |error| error,
-        |program| {
-            let mut arguments = env::args_os();
-            let mut command = Command::new(program);
-            if let Some(name) = arguments.next() {
-                command.arg0(name);
-            }
-            command
-                .args(arguments)
-                .env(VARIABLE, format!("{LIMIT_KIB}KiB"))
-                .exec()
-        },
-    );
+    let limit = format!("{LIMIT_KIB}KiB");
+    let error = reexec(&[(VARIABLE, limit.as_str())]);
     Err(Failure::Other(format!(
-        "cannot restart with the allocator's settings: {error}; set {VARIABLE}={LIMIT_KIB}KiB and start again"
+        "cannot restart with the allocator's settings: {error}; set {VARIABLE}={limit} and start again"
     )))
 }
 

@@ -11,6 +11,7 @@ mod command_line;
 mod facade;
 #[doc(hidden)]
 pub mod node;
+mod reexec;
 mod router;
 mod server_command;
 

@@ -3,12 +3,13 @@
 use crate::{
     allocator,
     node::{self, ConfigSource, RunError},
+    reexec::reexec,
 };
 use clap::Args;
 use conclave_cli::{Failure, config::Source};
 use conclave_process::telemetry;
 use rustix::process::{Pid, Signal, getppid, set_parent_process_death_signal};
-use std::{num::NonZero, os::unix::process::CommandExt, thread::available_parallelism, time::Duration};
+use std::{num::NonZero, thread::available_parallelism, time::Duration};
 use tokio::runtime::{Builder, Runtime};
 
 const LOG_TARGET: &str = "conclave::command::server";
@@ -75,17 +76,7 @@ fn runtime(builder: &mut Builder, thread_name: &'static str) -> Result<Runtime, 
 fn start_over(reason: &str) -> Failure {
     tracing::warn!(target: LOG_TARGET, reason, "restarting as a new incarnation");
     telemetry::finish();
-    let program = match std::env::current_exe() {
-        Ok(program) => program,
-        Err(error) => {
-            return Failure::Other(format!(
-                "{reason}; cannot restart, because the binary was not found: {error}"
-            ));
-        }
-    };
-    let error = std::process::Command::new(program)
-        .args(std::env::args_os().skip(1))
-        .exec();
+    let error = reexec(&[]);
     Failure::Other(format!("{reason}; restarting failed: {error}"))
 }
 
