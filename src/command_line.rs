@@ -2,7 +2,7 @@
 
 use crate::server_command::Server;
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand, error::ErrorKind};
-use conclave_cli::{Definitions, Failure, output::Format};
+use conclave_cli::{Failure, output::Format};
 use conclave_process::{hardening::hide_memory, telemetry};
 use std::{ffi::OsString, process::ExitCode};
 
@@ -51,13 +51,9 @@ impl CommandLine {
         let format = if self.json { Format::Json } else { Format::Text };
         // A node repeats this and logs any failure.
         let _ = hide_memory();
-        let definitions = Definitions {
-            plain: Self::command,
-            with_exit_codes: || with_exit_codes(Self::command()),
-        };
         let result = match self.command {
             Command::Server(command) => command.run(),
-            Command::Other(command) => command.run(format, &definitions),
+            Command::Other(command) => command.run(format, || with_exit_codes(Self::command())),
         };
         let code = match result {
             Ok(()) => ExitCode::SUCCESS,

@@ -46,14 +46,6 @@ pub use exit::Failure;
 use clap::Subcommand;
 use output::Format;
 
-/// The definition of the whole command line, with the exit codes in every command's help or without them.
-pub struct Definitions {
-    /// For shell completions.
-    pub plain: fn() -> clap::Command,
-    /// For manual pages.
-    pub with_exit_codes: fn() -> clap::Command,
-}
-
 // No doc comment: clap would make it the description of the whole program.
 #[derive(Subcommand, Debug)]
 pub enum Command {
@@ -90,16 +82,17 @@ pub enum Command {
 }
 
 impl Command {
-    /// Runs the command. It is not `async`, so that its futures are compiled only in this crate.
-    pub fn run(self, format: Format, definitions: &Definitions) -> Result<(), Failure> {
+    /// Runs the command. It is not `async`, so that its futures are compiled only in this crate. `definition`
+    /// builds the whole command line, for shell completions and man pages.
+    pub fn run(self, format: Format, definition: fn() -> clap::Command) -> Result<(), Failure> {
         match self {
             // These build a runtime of their own, or need none.
             Self::Restore(command) => command.run(format),
             Self::Bench(command) => command.run(format),
             Self::Config(command) => command.run(format),
             Self::Version(command) => command.run(format),
-            Self::Completions(command) => command.run((definitions.plain)()),
-            Self::Manual(command) => command.run((definitions.with_exit_codes)()),
+            Self::Completions(command) => command.run(definition()),
+            Self::Manual(command) => command.run(definition()),
             other => tokio::runtime::Builder::new_current_thread()
                 .enable_all()
                 .build()
