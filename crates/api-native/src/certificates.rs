@@ -84,7 +84,8 @@ impl RevocationTarget {
             (Some(text), None) => {
                 let chain = pem::parse_certificates(text)
                     .map_err(|fault| invalid(&format!("certificate: {fault}")))?;
-                let leaf = chain[0].clone();
+                let leaf = chain.first().cloned();
+                let leaf = leaf.ok_or_else(|| invalid("certificate: contains no certificate"))?;
                 let (_, parsed) =
                     X509Certificate::from_der(&leaf).map_err(|_| invalid("certificate: cannot be parsed"))?;
                 if parsed.is_ca() {
