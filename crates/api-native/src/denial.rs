@@ -6,6 +6,7 @@
 use super::errors::NativeError;
 use axum::{
     extract::Request,
+    http::Extensions,
     middleware::{Next, from_fn},
     response::{IntoResponse, Response},
     routing::MethodRouter,
@@ -15,7 +16,6 @@ use conclave_audit::action_word;
 use conclave_cluster::model::Action;
 use conclave_proto::messages::{ErrorCode, access_denied_message};
 use conclave_types::grants::Principal;
-use hyper::http::Extensions;
 use std::sync::{Arc, OnceLock};
 
 /// Marks a response as a denial for lack of a permission.
