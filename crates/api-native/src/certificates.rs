@@ -127,7 +127,7 @@ fn known(revoked: &[Revoked], shown: &BTreeMap<Fingerprint, ShownCertificate>) -
             .fingerprint
             .or(found.map(|(fingerprint, _)| **fingerprint));
         let fingerprint = fingerprint.map_or_else(
-            || revoked.start.iter().map(|byte| format!("{byte:02x}")).collect(),
+            || hex::encode(revoked.start),
             |fingerprint| fingerprint.to_string(),
         );
         let certificate = KnownCertificate {

@@ -4,7 +4,6 @@
 use super::{
     call::{Call, Json, PartitionTolerantCall, patience},
     errors::NativeError,
-    status::hexadecimal,
 };
 use conclave_cluster::node;
 use conclave_proto::messages::{
@@ -138,8 +137,8 @@ fn verdict(verification: node::Verification) -> Verification {
                 id: node.raft_id.0,
                 name: node.name,
                 index: digest.map(|digest| digest.index),
-                scanned: digest.map(|digest| hexadecimal(&digest.scanned)),
-                running: digest.map(|digest| hexadecimal(&digest.running)),
+                scanned: digest.map(|digest| hex::encode(digest.scanned)),
+                running: digest.map(|digest| hex::encode(digest.running)),
                 error,
             }
         })

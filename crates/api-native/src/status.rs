@@ -52,7 +52,7 @@ fn status(edge: &Edge) -> Status {
         sealed_reason: without_keys.reason,
         waits_for: without_keys.waits_for,
         seal_warning: seal.warning,
-        state_digest: status.digest.map(|(_, digest)| hexadecimal(&digest)),
+        state_digest: status.digest.map(|(_, digest)| hex::encode(digest)),
         state_digest_index: status.digest.map(|(index, _)| index),
         staleness_ms: status.staleness_ms,
         version: env!("CARGO_PKG_VERSION").to_owned(),
@@ -94,9 +94,4 @@ fn role(role: Role) -> NodeRole {
         Role::Candidate => NodeRole::Candidate,
         Role::Leader => NodeRole::Leader,
     }
-}
-
-/// Lower-case hexadecimal.
-pub(super) fn hexadecimal(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }

@@ -199,7 +199,7 @@ impl UndeleteJournal {
 
     fn path(&self, secret: &str) -> PathBuf {
         let hash = Sha256::digest(secret);
-        let name: String = hash[..16].iter().map(|byte| format!("{byte:02x}")).collect();
+        let name = hex::encode(&hash[..16]);
         self.folder.join(name).with_extension(ENDING)
     }
 }
