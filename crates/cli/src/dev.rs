@@ -322,14 +322,18 @@ fn welcome(announcement: &Announcement, layout: &Layout, program: &Path, path: &
     line("  vault kv put secret/demo/login user=me password=s3cret".to_owned());
     if !announcement.unseal_keys.is_empty() {
         line(
-            "\nUnseal keys; any three unseal a sealed or restarted node (vault operator unseal):".to_owned(),
+            "\nThree of these open a node that was sealed or started again (vault operator unseal):"
+                .to_owned(),
         );
     }
     for key in &announcement.unseal_keys {
         line(format!("  {key}"));
     }
     if let Some(path) = &announcement.api_key_file {
-        line(format!("\nTailscale API key: {}", quoted(path)));
+        line(format!(
+            "\nA key for Tailscale's API (keys and machines): {}",
+            quoted(path)
+        ));
     }
     line("\n`dev env` also sets the variables for Scaleway's SDKs. To make them trust the CA:".to_owned());
     line(format!(

@@ -220,7 +220,7 @@ fn notes(answer: &Result<NodeStatus, ClientError>) -> Vec<String> {
         status
             .grants_error
             .as_ref()
-            .map(|error| format!("the grants could not be loaded: {error}")),
+            .map(|error| format!("the grants are old: {error}")),
     );
     notes.extend(status.grants_warning.clone());
     notes.extend(status.reload_errors.iter().cloned());
