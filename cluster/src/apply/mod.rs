@@ -114,13 +114,12 @@ pub(crate) fn apply_entry(
 ) -> io::Result<Bytes> {
     check_rules(meta)?;
     let position = entry.position;
-    if meta
-        .applied
-        .is_some_and(|applied| applied.index + 1 != position.index)
+    if let Some(applied) = meta.applied
+        && applied.index + 1 != position.index
     {
         let what = format!(
-            "entry {} does not follow the applied {:?}",
-            position.index, meta.applied
+            "entry {} does not follow the applied entry {}",
+            position.index, applied.index
         );
         return Err(io::Error::new(io::ErrorKind::InvalidData, what));
     }

@@ -174,7 +174,15 @@ impl Tailscale {
         match status {
             StatusCode::OK => serde_json::from_slice(&body)
                 .map(|answer| (answer, user))
-                .map_err(|error| Unidentified::UnusableAnswer(format!("{:?}", error.classify()))),
+                .map_err(|error| {
+                    // The error's own text may quote the response.
+                    let reason = if error.is_data() {
+                        "its JSON has missing or unexpected fields"
+                    } else {
+                        "it is not valid JSON"
+                    };
+                    Unidentified::UnusableAnswer(reason.to_owned())
+                }),
             StatusCode::NOT_FOUND => Err(Unidentified::UnknownToDaemon),
             status => Err(self.gone(format!("it responded with {status}"))),
         }
