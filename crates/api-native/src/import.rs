@@ -86,7 +86,7 @@ async fn lead(edge: &Arc<Edge>, caller: &Caller, mount: &str) -> Result<(StorePa
     }
     let led = found.and_then(|found| Some((found.kv_mount()?.store(), found)));
     let Some((store, found)) = led else {
-        let message = format!("no key/value store is mounted at {path:?}");
+        let message = format!("there is no KV mount at {path:?}");
         return Err(NativeError::new(ErrorCode::NotFound, message));
     };
     let rights = caller.rights();

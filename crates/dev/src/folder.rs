@@ -41,7 +41,7 @@ impl Folder {
             if !is_empty(&path).map_err(|error| DevError::at(&path, error))? {
                 return Err(DevError::at(
                     &path,
-                    "contains files that `conclave dev` did not make; nothing was changed",
+                    "contains files that `conclave dev` did not create; nothing was changed",
                 ));
             }
             write_mark(&mark).map_err(|error| DevError::at(&mark, error))?;

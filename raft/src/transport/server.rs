@@ -85,7 +85,7 @@ fn refused(from: &str, fault: &ConnectError) {
         ConnectError::Certificate(_) | ConnectError::OtherNode { .. } => "certificate",
         ConnectError::Io(error) if error.kind() == io::ErrorKind::PermissionDenied => "certificate",
         ConnectError::TooMany | ConnectError::Displaced => "too many",
-        ConnectError::Io(_) | ConnectError::TimedOut => "broken off",
+        ConnectError::Io(_) | ConnectError::TimedOut => "interrupted",
     };
     match REPORTS.count(kind, Instant::now()) {
         Some(times) if kind == "certificate" => {

@@ -157,7 +157,7 @@ impl Join {
         match known {
             Ok(joined) => {
                 if key.is_some_and(|key| key.id() != joined.key) && format == Format::Text {
-                    format.say("This machine has already joined. The key was not used.");
+                    format.say("This device has already joined. The key was not used.");
                 }
                 report(&joined, &certificate, format)
             }
@@ -169,7 +169,7 @@ impl Join {
                         format_time(certificate.ends)
                     )
                 } else {
-                    "the cluster no longer knows this machine".to_owned()
+                    "the cluster no longer knows this device".to_owned()
                 };
                 format.say(&format!("conclave: {why}; joining again"));
                 self.join(&locked, key, format).await
@@ -222,7 +222,7 @@ impl Join {
         key: Option<&Key>,
         format: Format,
     ) -> Result<(), Failure> {
-        let key = key.ok_or_else(|| Failure::Usage(format!("this machine has not joined: {HOW_TO_JOIN}")))?;
+        let key = key.ok_or_else(|| Failure::Usage(format!("this device has not joined: {HOW_TO_JOIN}")))?;
         let addresses = self.servers();
         if addresses.is_empty() {
             let message = "no server is given: --server https://HOST:PORT";

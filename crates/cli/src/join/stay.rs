@@ -21,7 +21,7 @@ pub async fn stay(folder: &DeviceDirectory, timeout: Duration, format: Format) -
         match call(folder, timeout, format).await {
             Ok(()) => {}
             Err(Failure::Client(ClientError::Denied(reason))) => {
-                let reason = format!("the cluster no longer knows this machine: {reason}; {HOW_TO_JOIN}");
+                let reason = format!("the cluster no longer knows this device: {reason}; {HOW_TO_JOIN}");
                 return Err(ClientError::Denied(reason).into());
             }
             Err(error) => format.say(&format!("conclave: {error}")),
