@@ -446,7 +446,7 @@ async fn it_renews_and_joins_again(cluster: &mut TestCluster, weeks: &mut Simula
     // The device was off until its certificate expired.
     weeks.pass(cluster, 8 * DAY_MS).await;
     refused(&server.run(&["get", "ci/token"]), 4, "join with a key");
-    let joins_anew = async || {
+    let joins_again = async || {
         let (former, identity) = (known_as(), server.identity());
         let _service = server.serve(cluster, trust);
         eventually("the device has rejoined", PATIENCE, async || {
@@ -458,10 +458,10 @@ async fn it_renews_and_joins_again(cluster: &mut TestCluster, weeks: &mut Simula
         reads();
         assert_eq!(devices(cluster), ["server"]);
     };
-    joins_anew().await;
+    joins_again().await;
     cluster.succeed(&["devices", "delete", "server"]);
     refused(&server.run(&["get", "ci/token"]), 4, "");
-    joins_anew().await;
+    joins_again().await;
 }
 
 /// The names of all devices.

@@ -236,8 +236,8 @@ impl Inner {
     /// Has every member rescan its state, and compares those that scanned at the same index.
     pub(super) async fn verify(self: &Arc<Self>, deadline: Instant) -> Result<Verification, OperateError> {
         // Include members that were just added.
-        let patience = deadline.min(Instant::now() + MEMBERSHIP_TIMEOUT);
-        let members = self.raft_status_now(patience).await.members;
+        let status_deadline = deadline.min(Instant::now() + MEMBERSHIP_TIMEOUT);
+        let members = self.raft_status_now(status_deadline).await.members;
         if members.is_empty() {
             return Err(OperateError::NoLeader);
         }

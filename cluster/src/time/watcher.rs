@@ -245,10 +245,14 @@ impl ClockWatcher {
 
     async fn ask(&self, member: RaftId) -> Option<Reading> {
         let distance = self.raft.round_trips().get(&member).copied();
-        let patience = ANSWER_TIMEOUT.max(distance.unwrap_or_default() * ANSWER_ROUND_TRIPS);
+        let response_timeout = ANSWER_TIMEOUT.max(distance.unwrap_or_default() * ANSWER_ROUND_TRIPS);
         let asked = Instant::now();
         let request = Bytes::from(codec::encode(&PeerRequest::Clock));
-        let answer = self.raft.call(member, request, asked + patience).await.ok()?;
+        let answer = self
+            .raft
+            .call(member, request, asked + response_timeout)
+            .await
+            .ok()?;
         let PeerAnswer::Clock {
             wall_ms,
             rules_known,

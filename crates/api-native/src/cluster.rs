@@ -72,43 +72,43 @@ pub(super) async fn add(call: Call) -> MemberResult {
             "invalid request: name: is not a node name",
         ));
     }
-    let patience = patience(timeout_ms, CHANGE_TIMEOUT);
-    let added = call.edge.operator.add_member(&call.caller, &name, patience);
+    let timeout = patience(timeout_ms, CHANGE_TIMEOUT);
+    let added = call.edge.operator.add_member(&call.caller, &name, timeout);
     Ok(changed(added.await?))
 }
 
 pub(super) async fn promote(call: Call) -> MemberResult {
-    let (id, patience) = member(&call)?;
-    let promoted = call.edge.operator.promote_member(&call.caller, id, patience);
+    let (id, timeout) = member(&call)?;
+    let promoted = call.edge.operator.promote_member(&call.caller, id, timeout);
     promoted.await?;
     Ok(changed(id))
 }
 
 pub(super) async fn remove(call: Call) -> MemberResult {
-    let (id, patience) = member(&call)?;
-    let removed = call.edge.operator.remove_member(&call.caller, id, patience);
+    let (id, timeout) = member(&call)?;
+    let removed = call.edge.operator.remove_member(&call.caller, id, timeout);
     removed.await?;
     Ok(changed(id))
 }
 
 pub(super) async fn replace(call: Call) -> MemberResult {
-    let (id, patience) = member(&call)?;
-    let replaced = call.edge.operator.replace_member(&call.caller, id, patience);
+    let (id, timeout) = member(&call)?;
+    let replaced = call.edge.operator.replace_member(&call.caller, id, timeout);
     Ok(changed(replaced.await?))
 }
 
 pub(super) async fn transfer(call: Call) -> MemberResult {
     let TransferLeadership { to, timeout_ms } = call.message()?;
-    let patience = patience(timeout_ms, CHANGE_TIMEOUT);
+    let timeout = patience(timeout_ms, CHANGE_TIMEOUT);
     let operator = &call.edge.operator;
-    let transferred = operator.transfer_leadership(&call.caller, to.map(RaftId), patience);
+    let transferred = operator.transfer_leadership(&call.caller, to.map(RaftId), timeout);
     Ok(changed(transferred.await?))
 }
 
 pub(super) async fn verify(call: Call) -> Result<Json<Verification>, NativeError> {
     let Verify { timeout_ms } = call.message()?;
-    let patience = patience(timeout_ms, VERIFY_TIMEOUT);
-    let verification = call.edge.operator.verify(&call.caller, patience).await?;
+    let timeout = patience(timeout_ms, VERIFY_TIMEOUT);
+    let verification = call.edge.operator.verify(&call.caller, timeout).await?;
     Ok(Json(verdict(verification)))
 }
 

@@ -28,10 +28,10 @@ pub(super) async fn mounts(call: PublicCall) -> Result<Answer, Refusal> {
     let mut of_stores = Map::new();
     let mut of_logins = Map::new();
     for mounted in edge.mounts.all(&address.namespace, edge.deadline()).await? {
-        let is_for_everybody = mounted.mount.config.listing_visibility == "unauth";
+        let is_public = mounted.mount.config.listing_visibility == "unauth";
         let shown = match &bearer {
-            Some(bearer) if is_for_everybody || bearer.reaches(&mounted.path) => shown(&mounted),
-            None if is_for_everybody => shown_to_everybody(&mounted),
+            Some(bearer) if is_public || bearer.reaches(&mounted.path) => shown(&mounted),
+            None if is_public => shown_to_everybody(&mounted),
             _ => continue,
         };
         match mounted.path.strip_prefix("auth/") {

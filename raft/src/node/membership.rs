@@ -38,7 +38,7 @@ pub(super) async fn change(core: &Arc<Core>, change: MembershipChange) -> Result
     let raft = core
         .running()
         .ok_or(MembershipError::NotLeader { leader: None })?;
-    let patience = Instant::now() + core.election_timeout() * 4;
+    let retry_deadline = Instant::now() + core.election_timeout() * 4;
     let mut status = core.status.subscribe();
     loop {
         let metrics = raft.metrics().borrow_watched().clone();
@@ -53,12 +53,12 @@ pub(super) async fn change(core: &Arc<Core>, change: MembershipChange) -> Result
             Ok(Some(None)) => return Ok(()),
             // An earlier change was just finished; the published metrics may lag slightly.
             Ok(None) => {
-                let _ = timeout_at(patience, status.changed()).await;
+                let _ = timeout_at(retry_deadline, status.changed()).await;
             }
             // A voter may be briefly late, or an earlier change not yet committed, so retry until the
             // deadline before rejecting.
             Err(error)
-                if Instant::now() >= patience || matches!(error, MembershipError::NotLeader { .. }) =>
+                if Instant::now() >= retry_deadline || matches!(error, MembershipError::NotLeader { .. }) =>
             {
                 return Err(error);
             }
@@ -67,7 +67,7 @@ pub(super) async fn change(core: &Arc<Core>, change: MembershipChange) -> Result
                 | MembershipError::NotCaughtUp { .. }
                 | MembershipError::Unfinished(_),
             ) => {
-                let _ = timeout_at(patience, status.changed()).await;
+                let _ = timeout_at(retry_deadline, status.changed()).await;
             }
             Err(error) => return Err(error),
         }

@@ -113,8 +113,8 @@ async fn a_ca_rotation_keeps_devices_unless_it_follows_a_leak() {
     for node in 0..3 {
         for machine in [&old, &new] {
             machine.at(node).await.expect(200);
-            let anew = Setec::new(cluster, Some(&machine.identity)).at(node);
-            get(&anew).await.expect(200);
+            let reconnected = Setec::new(cluster, Some(&machine.identity)).at(node);
+            get(&reconnected).await.expect(200);
         }
     }
 

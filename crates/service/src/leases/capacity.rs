@@ -45,24 +45,30 @@ impl ClientShares {
     /// A client's share is the limit divided by this.
     const PART: usize = 10;
 
-    /// Takes one token from a client's share of `most`. The share resets after `anew`.
-    pub(super) fn take(&self, client: &str, most: usize, anew: Duration) -> Result<(), OperationError> {
-        self.take_at(client, most, anew, Instant::now())
+    /// Takes one token from a client's share of `most`. The share resets after `period`.
+    pub(super) fn take(&self, client: &str, most: usize, period: Duration) -> Result<(), OperationError> {
+        self.take_at(client, most, period, Instant::now())
     }
 
-    fn take_at(&self, client: &str, most: usize, anew: Duration, now: Instant) -> Result<(), OperationError> {
+    fn take_at(
+        &self,
+        client: &str,
+        most: usize,
+        period: Duration,
+        now: Instant,
+    ) -> Result<(), OperationError> {
         let mut shares = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        shares.make_room(client, |taken| now >= taken.since + anew);
+        shares.make_room(client, |taken| now >= taken.since + period);
         let new = || ShareUsage {
             tokens: 0,
             since: now,
         };
         let taken = shares.get_or_grow(client, new);
-        if now >= taken.since + anew {
+        if now >= taken.since + period {
             *taken = new();
         }
         if taken.tokens >= (most / Self::PART).max(1) {
-            let retry_after = taken.since + anew - now;
+            let retry_after = taken.since + period - now;
             return Err(OperationError::RateLimited { retry_after });
         }
         taken.tokens += 1;

@@ -37,10 +37,10 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
 impl Feed {
     pub(super) fn new(source: Source) -> Self {
-        let (nobody, _) = broadcast::channel(1);
+        let (sender, _) = broadcast::channel(1);
         Self {
             source,
-            batches: Mutex::new(nobody.downgrade()),
+            batches: Mutex::new(sender.downgrade()),
         }
     }
 

@@ -54,8 +54,8 @@ impl Call {
         let after = match query::parameter(query, "after").filter(|after| !after.is_empty()) {
             None => None,
             Some(supplied) => {
-                let nobody = || Refusal::field("after", "it matches no existing item");
-                Some(after(supplied).await?.ok_or_else(nobody)?)
+                let no_match = || Refusal::field("after", "it matches no existing item");
+                Some(after(supplied).await?.ok_or_else(no_match)?)
             }
         };
         let after = after.as_ref().map(|entity| entity.id.as_str());
