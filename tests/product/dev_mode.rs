@@ -220,7 +220,7 @@ fn an_unrelated_directory_is_never_modified() {
         .expect("it runs");
     assert!(!output.status.success());
     assert!(
-        String::from_utf8_lossy(&output.stderr).contains("did not make"),
+        String::from_utf8_lossy(&output.stderr).contains("did not create"),
         "{output:?}"
     );
     assert!(strange.path().join("thesis.txt").exists());
