@@ -123,7 +123,8 @@ impl Connection {
     fn principal(&self) -> Option<String> {
         let (certificate, _) = self.settings().ok()?.identity?;
         let chain = pem::certificates(&certificate).ok()?;
-        let client = ClientCertificate::of(chain.first()?).ok()?;
+        let leaf = chain.first()?;
+        let client = ClientCertificate::of(leaf).ok()?;
         Some(client.principal.to_string())
     }
 
